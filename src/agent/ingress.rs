@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::env::tls::PemFile;
+use crate::env::tls::{self, FileError, PemFile};
 use crate::env::{Env, Listener, TaskSet};
-use crate::proxy::ingress::{self, AcmeConfig, Settings};
+use crate::proxy::ingress::{self, Settings};
 use crate::rpc::Api;
 
 use super::build::BuildError;
@@ -22,41 +22,44 @@ pub(super) async fn start(
     process: &CancellationToken,
 ) -> Result<Option<Subsystem>, BuildError> {
     let ingress = config.client.as_ref().map(|client| &client.ingress);
-    let is_on = |ingress: &&IngressConfig| ingress.http.or(ingress.https).is_some();
-    let Some(ingress) = ingress.filter(is_on) else {
+    let Some(ingress) = ingress.filter(|ingress| !ingress.entry_points.is_empty()) else {
         return Ok(None);
     };
-    let authority = ingress.acme_ca_file.as_ref();
-    let authority = authority
-        .map(|file| PemFile::read_in(env, file))
-        .transpose();
-    let trusted = authority.map_err(TlsError::from)?.map(|file| file.text());
-    let settings = Settings {
-        http: listen(env, ingress.http).await?,
-        https: listen(env, ingress.https).await?,
-        acme: ingress.acme_directory.as_ref().map(|directory| AcmeConfig {
-            directory: directory.clone(),
-            email: ingress.acme_email.clone(),
-            trusted: trusted.into_iter().collect(),
-        }),
-    };
+    let mut settings = read_files(env, ingress).map_err(TlsError::from)?;
+    for entry in &ingress.entry_points {
+        let listener = listen(env, SocketAddr::new(ingress.address, entry.port)).await?;
+        settings.listeners.push((entry.clone(), listener));
+    }
     let token = process.child_token();
     let tasks = TaskSet::new(token.clone());
     let run = ingress::run(env.clone(), api.clone(), settings, tasks);
     Ok(Some(Subsystem::start("ingress", token, process, run)))
 }
 
-async fn listen(
-    env: &Env,
-    addr: Option<SocketAddr>,
-) -> Result<Option<Box<dyn Listener>>, BuildError> {
-    let Some(addr) = addr else { return Ok(None) };
+/// The settings without listeners.
+fn read_files(env: &Env, ingress: &IngressConfig) -> Result<Settings, FileError> {
+    let mut settings = Settings {
+        acme: ingress.acme.clone(),
+        ..Settings::default()
+    };
+    if let (Some(acme), Some(file)) = (&mut settings.acme, &ingress.acme_ca_file) {
+        acme.trusted.push(PemFile::read_in(env, file)?.text());
+    }
+    if ingress.backend_tls_skip_verify {
+        settings.backend_tls = Some(tls::trusting(None));
+    } else if let Some(file) = &ingress.backend_ca_file {
+        let authorities = PemFile::read_in(env, file)?.authorities()?;
+        settings.backend_tls = Some(tls::verifying(authorities, None));
+    }
+    Ok(settings)
+}
+
+async fn listen(env: &Env, addr: SocketAddr) -> Result<Box<dyn Listener>, BuildError> {
     let listener = env.net.listen(addr).await;
-    let listener = listener.map_err(|source| BuildError::Listen {
+    listener.map_err(|source| BuildError::Listen {
         what: "failed to start the ingress",
         protocol: "tcp",
         addr,
         source,
-    })?;
-    Ok(Some(listener))
+    })
 }

@@ -228,6 +228,12 @@ impl TaskSet {
         true
     }
 
+    /// Spawns a cancel-safe future, which is dropped when the set is cancelled.
+    pub fn spawn_cancellable(&self, name: impl Into<Name>, future: impl Future + Send + 'static) {
+        let task = self.token.clone().run_until_cancelled_owned(future);
+        self.spawn(name, task.map(drop));
+    }
+
     /// Closes the set and waits until all tasks have ended.
     pub async fn wait_all(&self) {
         self.tracker.close();

@@ -64,6 +64,7 @@ pub mod task;
 pub mod template;
 pub mod text;
 pub mod time;
+pub mod traffic;
 pub mod trust;
 pub mod validate;
 pub mod validation_error;

@@ -1,13 +1,16 @@
 //! Serves the requests of a connection.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::response::IntoResponse;
+use futures_util::FutureExt;
 use hyper::body::Incoming;
 use hyper::header::HOST;
 use hyper::service::service_fn;
-use hyper::{Request, Response};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 
@@ -19,6 +22,13 @@ pub(super) const IDLE_MAX: Duration = Duration::from_secs(60);
 /// How long requests in progress may take when the agent ends.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
+/// Where a request comes from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Client {
+    pub(super) addr: SocketAddr,
+    pub(super) is_secure: bool,
+}
+
 /// Responds to requests with HTTP/1.1 or HTTP/2, until the connection or `tasks` end.
 pub(super) async fn serve<F>(
     env: &Env,
@@ -29,10 +39,7 @@ pub(super) async fn serve<F>(
 where
     F: Future<Output = Response<Body>> + Send + 'static,
 {
-    let service = service_fn(|request| {
-        let response = respond(request);
-        async move { Ok::<_, Infallible>(response.await) }
-    });
+    let service = service_fn(|request| respond(request).map(Ok::<_, Infallible>));
     // The choice between the versions has no timeout of its own.
     let first = timeout(&*env.clock, IDLE_MAX, tls::first_byte(conn));
     let first = tasks.token().run_until_cancelled(first).await;
@@ -50,9 +57,11 @@ where
         .keep_alive_interval(IDLE_MAX);
     let serving = builder.serve_connection_with_upgrades(TokioIo::new(conn), service);
     let mut serving = std::pin::pin!(serving);
+    // Each poll locks the token, so connections do not share one.
+    let token = tasks.token().child_token();
     tokio::select! {
         biased;
-        () = tasks.token().cancelled() => {}
+        () = token.cancelled() => {}
         served = serving.as_mut() => return served,
     }
     serving.as_mut().graceful_shutdown();
@@ -70,4 +79,15 @@ pub(super) fn host_of(request: &Request<Incoming>) -> Option<String> {
     };
     let host = authority.or_else(header)?.to_ascii_lowercase();
     Some(host).filter(|host| !host.is_empty())
+}
+
+pub(super) fn without_port(host: &str) -> &str {
+    match host.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|digit| digit.is_ascii_digit()) => name,
+        _ => host,
+    }
+}
+
+pub(super) fn text(status: StatusCode, text: &'static str) -> Response<Body> {
+    (status, text).into_response()
 }

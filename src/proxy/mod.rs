@@ -7,7 +7,9 @@
 
 mod balance;
 pub mod catalog;
+mod connector;
 pub mod dns;
+mod forward;
 mod http_server;
 pub mod ingress;
 pub mod instances;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::agent::Agent;
 use crate::ports::free_ports;
+use crate::zone::Zone;
 
 /// A process that ends with the test.
 struct Killed(Child);
@@ -30,6 +31,7 @@ job "web" {
       tags = [
         "traefik.http.routers.web.rule=Host(`shop.node.consul`)",
         "traefik.http.routers.web.tls=true",
+        "traefik.http.routers.web.tls.domains[0].main=*.node.consul",
       ]
     }
     task "web" {
@@ -43,9 +45,24 @@ job "web" {
 }
 "#;
 
-/// The authority looks the host up in the agent's own name server.
 #[test]
-fn a_host_gets_a_certificate_from_an_authority() {
+fn a_host_is_checked_over_http() {
+    gets_certificate("http-01", "shop~node~consul");
+}
+
+#[test]
+fn a_host_is_checked_in_a_tls_handshake() {
+    gets_certificate("tls-alpn-01", "shop~node~consul");
+}
+
+#[test]
+fn a_wildcard_is_checked_in_dns() {
+    gets_certificate("dns-01", "_~node~consul");
+}
+
+/// The authority looks the host up in the agent's own name server, and TXT records in a [`Zone`].
+/// `variable`: the name of the only certificate.
+fn gets_certificate(challenge: &str, variable: &str) {
     let Ok(pebble) = std::env::var("TUMEN_PEBBLE") else {
         eprintln!("skipped: TUMEN_PEBBLE does not name a Pebble");
         return;
@@ -64,6 +81,9 @@ fn a_host_gets_a_certificate_from_an_authority() {
     tls(&["cert", "create", "-server"]);
     let file = |name: &str| dir.path().join(name).display().to_string();
     let [dns, http, https, directory, management] = free_ports();
+    let zone = Zone::start();
+    let webhook = zone.webhook;
+    let resolver = if challenge == "dns-01" { zone.dns } else { dns };
     let config = serde_json::json!({ "pebble": {
         "listenAddress": format!("127.0.0.1:{directory}"),
         "managementListenAddress": format!("127.0.0.1:{management}"),
@@ -75,8 +95,9 @@ fn a_host_gets_a_certificate_from_an_authority() {
     std::fs::write(file("pebble.json"), config.to_string()).unwrap();
     let pebble = Command::new(pebble)
         .args(["-config", &file("pebble.json"), "-dnsserver"])
-        .arg(format!("127.0.0.1:{dns}"))
+        .arg(format!("127.0.0.1:{resolver}"))
         .env("PEBBLE_VA_NOSLEEP", "1")
+        .env("PEBBLE_WFE_NONCEREJECT", "0")
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -102,6 +123,11 @@ client {{
     acme {{
       directory = "https://localhost:{directory}/dir"
       ca_file   = "{}"
+      challenge = "{challenge}"
+
+      dns_webhook      = "http://127.0.0.1:{webhook}"
+      dns_webhook_auth = "eva:password"
+      dns_delay        = "1ms"
     }}
   }}
 }}
@@ -125,6 +151,13 @@ client {{
             .contains("issuer: CN=Pebble Intermediate CA")
             .then_some(())
     });
-    let vars = agent.ok(&["var", "list"]);
-    assert!(!vars.contains("challenges"), "{vars}");
+    let vars = agent.eventually("the answer is removed", |agent| {
+        let vars = agent.ok(&["var", "list"]);
+        (!vars.contains("challenges") && zone.is_empty()).then_some(vars)
+    });
+    assert!(
+        vars.contains(&format!("ingress/certificates/{variable}")),
+        "{vars}"
+    );
+    assert_eq!(vars.matches("ingress/certificates/").count(), 1, "{vars}");
 }

@@ -30,3 +30,4 @@ mod vault;
 mod vault_program;
 mod vault_server;
 mod volumes;
+mod zone;

@@ -3,12 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::values::{ConfigReader, not_an_address};
-use super::{
-    Addrs, DNS_PORT, HTTP_PORT, HostInfo, IngressConfig, RPC_PORT, SERF_PORT, names, template,
-};
-
-/// The directory of the authority that most websites use.
-const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+use super::{Addrs, DNS_PORT, HTTP_PORT, HostInfo, RPC_PORT, SERF_PORT, names, template};
 
 impl ConfigReader<'_> {
     /// `local_http`: whether only this machine reaches the HTTP API.
@@ -89,25 +84,6 @@ impl ConfigReader<'_> {
             ip.unwrap_or(Ipv4Addr::LOCALHOST.into()),
             port,
         ))
-    }
-
-    /// The ports for requests from outside, which are on the address of the agent.
-    pub(super) fn ingress(&mut self, bound: IpAddr) -> IngressConfig {
-        let mut port = |key: &str| {
-            let port = self.int(key, 0u16);
-            (port > 0).then(|| SocketAddr::new(bound, port))
-        };
-        let (http, https) = (port("client.ingress.http"), port("client.ingress.https"));
-        let email = self.text("client.ingress.acme.email");
-        let directory = self.text("client.ingress.acme.directory");
-        let default = email.is_some().then(|| LETS_ENCRYPT.to_string());
-        IngressConfig {
-            http,
-            https,
-            acme_directory: directory.or(default),
-            acme_email: email.unwrap_or_default(),
-            acme_ca_file: self.text("client.ingress.acme.ca_file").map(Into::into),
-        }
     }
 
     fn advertised(&mut self, name: &str, bound: SocketAddr, machine: &HostInfo) -> SocketAddr {
@@ -203,8 +179,9 @@ mod tests {
     fn the_ports_for_requests_from_outside_are_on_all_addresses() {
         let text = "ingress {\n https = 443\n acme { email = \"a@b.example\" }\n }\n}";
         let ingress = config(text).unwrap().client.unwrap().ingress;
-        assert_eq!(ingress.http, None);
-        assert_eq!(ingress.https.unwrap().to_string(), "0.0.0.0:443");
-        assert_eq!(ingress.acme_directory.as_deref(), Some(LETS_ENCRYPT));
+        assert!(ingress.address.is_unspecified());
+        let ports = ingress.entry_points.iter().map(|entry| entry.port);
+        assert_eq!(Vec::from_iter(ports), [443]);
+        assert!(ingress.acme.unwrap().directory.contains("letsencrypt.org"));
     }
 }

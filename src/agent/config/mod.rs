@@ -14,6 +14,7 @@ pub mod flags;
 mod gc;
 mod hcl1;
 mod host_network;
+mod ingress;
 mod job_templates;
 mod json;
 mod keys;
@@ -56,6 +57,7 @@ use crate::model::{JoinToken, Jwt};
 use crate::server::{AclConfig, GracePeriods, IdentityConfig};
 
 pub use audit::AuditConfig;
+pub use ingress::IngressConfig;
 pub use names::resolve as resolve_names;
 use settings::Settings;
 pub use tls::TlsConfig;
@@ -134,19 +136,6 @@ pub struct Config {
     pub vault: Option<VaultConfig>,
     /// Printed before the agent starts.
     pub warnings: Vec<String>,
-}
-
-/// Where requests from outside of the cluster arrive, and where their certificates come from.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct IngressConfig {
-    /// For requests without TLS.
-    pub http: Option<SocketAddr>,
-    pub https: Option<SocketAddr>,
-    /// The directory of an authority that speaks ACME; `None`: there is none.
-    pub acme_directory: Option<String>,
-    pub acme_email: String,
-    /// With the certificate of the authority's own server.
-    pub acme_ca_file: Option<PathBuf>,
 }
 
 /// One address for each port.

@@ -56,6 +56,7 @@ pub const BLOCKS: &[&str] = &[
     "client.artifact",
     "client.ingress",
     "client.ingress.acme",
+    "client.ingress.tcp",
     "client.reserved",
     "client.drain_on_shutdown",
     "client.server_join",

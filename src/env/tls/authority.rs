@@ -296,6 +296,7 @@ pub fn signing_request() -> Result<(String, String), rcgen::Error> {
 pub(super) fn self_signed(
     host: &str,
     lifetime: Lifetime,
+    extensions: Vec<rcgen::CustomExtension>,
 ) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), rcgen::Error> {
     let key = new_key()?;
     let mut params = params(lifetime);
@@ -306,6 +307,7 @@ pub(super) fn self_signed(
     };
     params.subject_alt_names.push(name);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    params.custom_extensions = extensions;
     let certificate = params.self_signed(&key)?.der().clone();
     let key = PrivatePkcs8KeyDer::from(key.serialize_der());
     Ok((certificate, key.into()))

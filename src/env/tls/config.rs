@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use rcgen::CustomExtension;
 use sha2::{Digest, Sha256};
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
@@ -97,10 +98,29 @@ impl Identity {
 
     /// Makes a key, and a certificate for a host that only the key itself has signed.
     pub fn self_signed(host: &str, lifetime: Lifetime) -> Result<Self, Error> {
-        let failed = |error: rcgen::Error| Error::General(error.to_string());
-        let (certificate, key) = authority::self_signed(host, lifetime).map_err(failed)?;
-        let certified = CertifiedKey::from_der(vec![certificate], key, &provider())?;
-        Ok(Self(Arc::new(certified)))
+        Self::with_extensions(host, lifetime, Vec::new())
+    }
+
+    /// The certificate that answers a TLS-ALPN-01 challenge (RFC 8737).
+    pub fn for_challenge(
+        host: &str,
+        key_authorization: &str,
+        lifetime: Lifetime,
+    ) -> Result<Self, Error> {
+        let proof = CustomExtension::new_acme_identifier(&Sha256::digest(key_authorization));
+        Self::with_extensions(host, lifetime, vec![proof])
+    }
+
+    fn with_extensions(
+        host: &str,
+        lifetime: Lifetime,
+        extensions: Vec<CustomExtension>,
+    ) -> Result<Self, Error> {
+        let made = authority::self_signed(host, lifetime, extensions);
+        let (certificate, key) = made.map_err(|error| Error::General(error.to_string()))?;
+        // `from_der` would refuse critical extensions that it does not know.
+        let key = provider().key_provider.load_private_key(key)?;
+        Ok(Self(Arc::new(CertifiedKey::new(vec![certificate], key))))
     }
 
     /// The certificate itself, without those of its issuers.

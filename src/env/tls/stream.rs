@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::server::Acceptor;
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
@@ -15,6 +17,8 @@ use crate::env::{Clock, Conn, timeout};
 
 /// The first byte of every TLS connection: a record of the handshake.
 const HANDSHAKE_RECORD: u8 = 0x16;
+/// Enough for the first message of most clients.
+const HELLO_BYTES: usize = 2048;
 
 /// How long the accepting end waits until the other end has read why its handshake failed. Data that
 /// arrives at a closed socket makes the system reset the connection, and the reason is lost.
@@ -43,8 +47,57 @@ pub async fn is_hello(conn: Conn) -> io::Result<(bool, Conn)> {
 pub async fn first_byte(mut conn: Conn) -> io::Result<(Option<u8>, Conn)> {
     let mut first = [0];
     let read = conn.read(&mut first).await?;
-    let first = (read > 0).then_some(first[0]);
-    Ok((first, Box::new(Unread { first, conn })))
+    let early = Bytes::copy_from_slice(&first[..read]);
+    Ok((early.first().copied(), Box::new(Unread { early, conn })))
+}
+
+/// What a client asks for in its first message.
+#[derive(Debug)]
+pub struct Hello {
+    /// In small letters (SNI); empty if it names none.
+    pub host: String,
+    /// The protocols that it offers (ALPN).
+    pub protocols: Vec<Vec<u8>>,
+}
+
+/// Reads the first message of a client, which the returned connection still has. `None`: it sends
+/// something else, or nothing within `patience`.
+pub async fn peek_hello(
+    clock: &dyn Clock,
+    mut conn: Conn,
+    patience: Duration,
+) -> io::Result<(Option<Hello>, Conn)> {
+    let mut early = Vec::with_capacity(HELLO_BYTES);
+    let mut hello = None;
+    if let Ok(read) = timeout(clock, patience, conn.read_buf(&mut early)).await
+        && read? > 0
+        && early[0] == HANDSHAKE_RECORD
+    {
+        hello = read_hello(&mut conn, &mut early).await?;
+    }
+    let early = early.into();
+    Ok((hello, Box::new(Unread { early, conn })))
+}
+
+/// Appends to `early` until it has the whole message. rustls limits its size.
+async fn read_hello(conn: &mut Conn, early: &mut Vec<u8>) -> io::Result<Option<Hello>> {
+    let (mut acceptor, mut parsed) = (Acceptor::default(), 0);
+    while parsed < early.len() || conn.read_buf(early).await? > 0 {
+        parsed += acceptor.read_tls(&mut &early[parsed..])?;
+        match acceptor.accept() {
+            Ok(None) => {}
+            Ok(Some(accepted)) => {
+                let hello = accepted.client_hello();
+                let protocols = hello.alpn().into_iter().flatten();
+                return Ok(Some(Hello {
+                    host: hello.server_name().unwrap_or_default().to_ascii_lowercase(),
+                    protocols: protocols.map(<[u8]>::to_vec).collect(),
+                }));
+            }
+            Err(_) => break,
+        }
+    }
+    Ok(None)
 }
 
 /// The handshake of the accepting end.
@@ -90,9 +143,9 @@ fn secured(stream: TlsStream<Conn>) -> Secured {
     }
 }
 
-/// A connection whose first byte was read too early.
+/// A connection whose first bytes were read too early.
 struct Unread {
-    first: Option<u8>,
+    early: Bytes,
     conn: Conn,
 }
 
@@ -102,10 +155,9 @@ impl AsyncRead for Unread {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if buf.remaining() > 0
-            && let Some(first) = self.first.take()
-        {
-            buf.put_slice(&[first]);
+        if !self.early.is_empty() {
+            let length = self.early.len().min(buf.remaining());
+            buf.put_slice(&self.early.split_to(length));
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut self.conn).poll_read(cx, buf)

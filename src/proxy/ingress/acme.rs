@@ -12,14 +12,15 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http_body_util::{BodyExt, Full};
 use instant_acme::{
-    Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, Error, HttpClient,
-    Identifier, NewAccount, NewOrder, RetryPolicy,
+    Account, AuthorizationStatus, BodyWrapper, BytesResponse, Error, HttpClient, Identifier,
+    NewAccount, NewOrder, RetryPolicy,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::certificates::Certificates;
+use super::challenge::{Answer, Challenge};
 use crate::env::fetch::{Fetch, Trust};
 use crate::env::{Env, timeout, tls};
 use crate::model::operation::{VariableWrite, WriteVariable};
@@ -31,10 +32,6 @@ use crate::rpc::api::{Api, Body, Call, CallResponse, Op, Query, Read};
 
 /// The variable with the account, which is locked by the ingress that asks for certificates.
 const ACCOUNT: &str = "ingress/acme/account";
-/// Below it, each variable has the item `answer` for the challenge with its name.
-const CHALLENGES: &str = "ingress/acme/challenges/";
-/// The path of requests by which an authority checks who has a host.
-const CHALLENGE_URL: &str = "/.well-known/acme-challenge/";
 /// How long a certificate may take. The lock of the account lasts longer.
 const ORDER_MAX: Duration = Duration::from_secs(120);
 const LOCK_TTL: Duration = Duration::from_secs(180);
@@ -60,6 +57,7 @@ pub struct AcmeConfig {
     /// The certificates that the authority's own server has, in PEM format. Empty: one that the machine
     /// trusts.
     pub trusted: Vec<String>,
+    pub challenge: Challenge,
 }
 
 /// When the next attempt for a host may begin, and how long the pause before it is.
@@ -79,34 +77,7 @@ impl Acme {
     pub(super) async fn run(mut self) {
         let mut failed = Failures::new();
         loop {
-            let now = self.env.clock.now();
-            let mut missing = self.missing();
-            missing.retain(|host| failed.get(host).is_none_or(|(at, _)| now >= *at));
-            let mut pause = CHECK_INTERVAL;
-            if !missing.is_empty() {
-                match self.lock().await {
-                    Ok(Some(lock)) => {
-                        let account = self.account(lock);
-                        let account = timeout(&*self.env.clock, ORDER_MAX, account).await;
-                        match account.unwrap_or_else(|_| Err(TOO_LONG.to_string())) {
-                            Ok(account) => self.order_all(&account, missing, &mut failed).await,
-                            Err(reason) => {
-                                pause = UNREACHABLE;
-                                tracing::warn!(
-                                    target: "ingress", authority = %self.config.directory, reason,
-                                    "there is no account for certificates"
-                                );
-                            }
-                        }
-                        self.unlock(lock).await;
-                    }
-                    Ok(None) => pause = BUSY,
-                    Err(reason) => {
-                        pause = BUSY;
-                        tracing::debug!(target: "ingress", reason, "cannot ask for certificates");
-                    }
-                }
-            }
+            let pause = self.order_missing(&mut failed).await;
             let sleep = self.env.clock.sleep(pause);
             tokio::select! {
                 biased;
@@ -116,23 +87,73 @@ impl Acme {
         }
     }
 
-    /// Gets a certificate for each of these hosts.
-    async fn order_all(&self, account: &Account, hosts: Vec<String>, failed: &mut Failures) {
-        for host in hosts {
-            let order = self.order(account, &host);
-            let ordered = timeout(&*self.env.clock, ORDER_MAX, order).await;
-            let Err(reason) = ordered.unwrap_or_else(|_| Err(TOO_LONG.to_string())) else {
-                tracing::info!(target: "ingress", host, "got a certificate");
-                failed.remove(&host);
+    /// Orders the certificates that are due. Returns when to look again.
+    async fn order_missing(&self, failed: &mut Failures) -> Duration {
+        for host in self.missing() {
+            if failed
+                .get(&host)
+                .is_some_and(|(at, _)| self.env.clock.now() < *at)
+            {
                 continue;
+            }
+            // Taken for each host, since it would expire during many orders.
+            let lock = match self.lock().await {
+                Ok(Some(lock)) => lock,
+                Ok(None) => return BUSY,
+                Err(reason) => {
+                    tracing::debug!(target: "ingress", reason, "cannot ask for certificates");
+                    return BUSY;
+                }
             };
-            let last = failed.get(&host).map_or(RETRY.0 / 2, |(_, last)| *last);
-            let next = (last * 2).min(RETRY.1);
-            tracing::warn!(
-                target: "ingress", host, reason, retry_in = ?next, "could not get a certificate"
-            );
-            failed.insert(host, (self.env.clock.now() + next, next));
+            let attempted = self.attempt(host, lock, failed).await;
+            self.unlock(lock).await;
+            if let Err(reason) = attempted {
+                tracing::warn!(
+                    target: "ingress", authority = %self.config.directory, reason,
+                    "cannot ask for certificates"
+                );
+                return UNREACHABLE;
+            }
         }
+        CHECK_INTERVAL
+    }
+
+    /// Orders a certificate if it is still missing, and records a failure of the order. An error is one
+    /// that all hosts would have.
+    async fn attempt(&self, host: String, lock: Uuid, failed: &mut Failures) -> Result<(), String> {
+        // Another ingress may just have stored one, or the last order one for a wildcard.
+        self.certificates
+            .refresh(&*self.api)
+            .await
+            .map_err(|e| error_chain(&e))?;
+        if self.certificates.is_provided(&host) {
+            return Ok(());
+        }
+        let clock = &*self.env.clock;
+        let account = timeout(clock, ORDER_MAX, self.account(lock)).await;
+        let account = account.map_err(|_| TOO_LONG)??;
+        let mut answers = Vec::new();
+        let limit = ORDER_MAX + self.config.challenge.delay();
+        let ordered = timeout(clock, limit, self.order(&account, &host, &mut answers)).await;
+        for answer in answers {
+            if let Err(reason) = answer.remove(self).await {
+                tracing::warn!(
+                    target: "ingress", host, reason, "could not remove the answer to a challenge"
+                );
+            }
+        }
+        let Err(reason) = ordered.unwrap_or_else(|_| Err(TOO_LONG.to_string())) else {
+            tracing::info!(target: "ingress", host, "got a certificate");
+            failed.remove(&host);
+            return Ok(());
+        };
+        let last = failed.get(&host).map_or(RETRY.0 / 2, |(_, last)| *last);
+        let next = (last * 2).min(RETRY.1);
+        tracing::warn!(
+            target: "ingress", host, reason, retry_in = ?next, "could not get a certificate"
+        );
+        failed.insert(host, (clock.now() + next, next));
+        Ok(())
     }
 
     fn missing(&self) -> Vec<String> {
@@ -140,6 +161,7 @@ impl Acme {
         let hosts = routes.certified_hosts();
         let missing = hosts
             .iter()
+            .filter(|host| self.config.challenge.can_prove(host))
             .filter(|host| !self.certificates.is_provided(host));
         missing.map(|host| (*host).to_string()).collect()
     }
@@ -148,7 +170,7 @@ impl Acme {
     async fn lock(&self) -> Result<Option<Uuid>, String> {
         let change = VariableWrite::Lock {
             id: None,
-            ttl: LOCK_TTL,
+            ttl: LOCK_TTL + self.config.challenge.delay(),
             delay: Duration::ZERO,
             items: None,
         };
@@ -165,7 +187,11 @@ impl Acme {
         }
     }
 
-    async fn write(&self, path: &str, change: VariableWrite) -> Result<CallResponse, String> {
+    pub(super) async fn write(
+        &self,
+        path: &str,
+        change: VariableWrite,
+    ) -> Result<CallResponse, String> {
         let call = Call {
             request: RequestId(self.env.entropy.uuid()),
             timeout: WRITE_MAX,
@@ -181,7 +207,7 @@ impl Acme {
         written.map_err(|error| error_chain(&error))
     }
 
-    async fn put(
+    pub(super) async fn put(
         &self,
         path: &str,
         items: &[(&str, String)],
@@ -237,12 +263,17 @@ impl Acme {
         Ok(account)
     }
 
-    /// Gets a certificate and stores it.
-    async fn order(&self, account: &Account, host: &str) -> Result<(), String> {
+    /// Gets a certificate and stores it. The `answers` that it adds are to be removed afterwards.
+    async fn order<'a>(
+        &'a self,
+        account: &Account,
+        host: &str,
+        answers: &mut Vec<Answer<'a>>,
+    ) -> Result<(), String> {
         let identifiers = [Identifier::Dns(host.to_string())];
         let order = account.new_order(&NewOrder::new(&identifiers)).await;
         let mut order = order.map_err(|e| error_chain(&e))?;
-        let mut answers = Vec::new();
+        let method = &self.config.challenge;
         let mut authorizations = order.authorizations();
         while let Some(next) = authorizations.next().await {
             let mut authorization = next.map_err(|e| error_chain(&e))?;
@@ -251,12 +282,12 @@ impl Acme {
                 AuthorizationStatus::Pending => {}
                 status => return Err(format!("the authorization is {status:?}")),
             }
-            let challenge = authorization.challenge(ChallengeType::Http01);
+            let challenge = authorization.challenge(method.kind());
             let mut challenge = challenge.ok_or("the authority checks hosts in other ways only")?;
-            let path = format!("{CHALLENGES}{}", challenge.token);
-            let answer = challenge.key_authorization().as_str().to_string();
-            self.put(&path, &[("answer", answer)], None).await?;
-            answers.push(path);
+            let answer = method.answer(host, &challenge.token, &challenge.key_authorization());
+            answer.publish(self).await?;
+            answers.push(answer);
+            self.env.clock.sleep(method.delay()).await;
             challenge.set_ready().await.map_err(|e| error_chain(&e))?;
         }
         let finished = async {
@@ -266,30 +297,19 @@ impl Acme {
             order.finalize_csr(&request).await?;
             Ok::<_, Error>((order.poll_certificate(&retries).await?, key))
         };
-        let finished = finished.await;
-        for path in answers {
-            // One that is left over harms nobody.
-            self.write(&path, VariableWrite::Delete).await.ok();
-        }
-        let (certificate, key) = finished.map_err(|e| error_chain(&e))?;
-        let path = format!("{}{}", certificate::PATH, host.replace('.', "~"));
+        let (certificate, key) = finished.await.map_err(|e| error_chain(&e))?;
+        let name = host.replace('.', "~").replace('*', "_");
+        let path = format!("{}{name}", certificate::PATH);
         let items = [("certificate", certificate), ("key", key)];
         self.put(&path, &items, None).await
     }
 }
 
-/// The answer to a challenge, if a request is one that an authority has sent.
-pub(super) async fn answer(api: &dyn Api, path: &str) -> Option<String> {
-    let token = path.strip_prefix(CHALLENGE_URL)?;
-    let is_token = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-    if token.is_empty() || !token.chars().all(is_token) {
-        return None;
-    }
-    let path = format!("{CHALLENGES}{token}");
-    read_item(api, &path, "answer").await.ok().flatten()
-}
-
-async fn read_item(api: &dyn Api, path: &str, item: &str) -> Result<Option<String>, String> {
+pub(super) async fn read_item(
+    api: &dyn Api,
+    path: &str,
+    item: &str,
+) -> Result<Option<String>, String> {
     let read = Read::Variable {
         namespace: Namespace::default(),
         path: path.to_string(),

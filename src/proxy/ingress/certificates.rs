@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
@@ -11,16 +12,18 @@ use tokio::sync::watch;
 use super::changes::Changes;
 use crate::env::tls::{self, Identity, Lifetime, ServerConfig};
 use crate::env::{Clock, Env};
-use crate::model::{Index, Namespace, Variable};
+use crate::model::{Index, Namespace, Variable, VariableMeta};
 use crate::proxy::routes::Routes;
 use crate::proxy::routes::certificate::{HostCertificate, PATH};
-use crate::rpc::api::{Api, Body, Query, Read};
+use crate::rpc::api::{Api, ApiError, Body, Query, Read};
 
 /// The host of the certificate for clients that name none, or one without a route.
 const DEFAULT: &str = "localhost";
 /// How long certificates are valid that nobody has signed. They are made again whenever the agent
 /// starts.
 const VALID_DAYS: u32 = 3650;
+/// How long to wait after a certificate could not be read.
+const READ_RETRY: Duration = Duration::from_secs(2);
 
 /// Chooses a certificate for each connection.
 pub(super) struct Certificates {
@@ -53,6 +56,13 @@ impl Stored {
     }
 }
 
+fn list() -> Read {
+    Read::Variables {
+        namespace: Some(Namespace::default()),
+        prefix: PATH.to_string(),
+    }
+}
+
 impl Certificates {
     pub(super) fn new(env: &Env, routes: watch::Receiver<Arc<Routes>>) -> Self {
         Self {
@@ -63,54 +73,73 @@ impl Certificates {
         }
     }
 
-    /// The configuration of a listener.
-    pub(super) fn config(self: &Arc<Self>) -> ServerConfig {
+    /// The configuration of a listener that offers these protocols (ALPN).
+    pub(super) fn config(self: &Arc<Self>, protocols: &[&[u8]]) -> Arc<ServerConfig> {
         let certificates = self.clone();
         let mut config = tls::server_for_hosts(move |host| certificates.find(host));
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        config
+        config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
+        Arc::new(config)
     }
 
     /// Reads the certificates in the cluster's variables whenever they have changed.
     pub(super) async fn follow(&self, env: &Env, api: &Arc<dyn Api>) {
-        let list = Read::Variables {
-            namespace: Some(Namespace::default()),
-            prefix: PATH.to_string(),
-        };
-        let mut changes = Changes::new(env, api.clone(), list);
+        let mut changes = Changes::new(env, api.clone(), list());
         loop {
             let Body::Variables(listed) = changes.next().await else {
                 continue;
             };
-            let is_listed = |path: &String| listed.iter().any(|meta| meta.path == *path);
-            self.stored.lock().retain(|path, _| is_listed(path));
-            for meta in listed {
-                let known = self.stored.lock().get(&meta.path).map(|s| s.modify_index);
-                if known == Some(meta.modify_index) {
-                    continue;
-                }
-                let read = Read::Variable {
-                    namespace: meta.namespace,
-                    path: meta.path.clone(),
-                };
-                let variable = match api.read(Query::now(read)).await.map(|r| r.body) {
-                    Ok(Body::Variable(Some(variable))) => variable,
-                    _ => continue, // it is gone again, or read with the next change
-                };
-                match Stored::read(&variable) {
-                    Ok(stored) => {
-                        self.stored.lock().insert(meta.path, stored);
-                    }
-                    Err(reason) => tracing::warn!(
-                        target: "ingress", variable = %meta.path, reason,
-                        "a variable contains no certificate"
-                    ),
-                }
+            let mut loaded = self.load(&**api, listed).await;
+            while let Err(error) = loaded {
+                tracing::debug!(target: "ingress", %error, "could not read a certificate");
+                self.clock.sleep(READ_RETRY).await;
+                loaded = self.refresh(&**api).await;
             }
         }
     }
 
-    fn now(&self) -> Timestamp {
+    /// Reads the certificates that the leader has now.
+    pub(super) async fn refresh(&self, api: &dyn Api) -> Result<(), ApiError> {
+        match api.read(Query::now(list())).await?.body {
+            Body::Variables(listed) => self.load(api, listed).await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn load(&self, api: &dyn Api, listed: Vec<VariableMeta>) -> Result<(), ApiError> {
+        let is_listed = |path: &String| listed.iter().any(|meta| meta.path == *path);
+        self.stored.lock().retain(|path, _| is_listed(path));
+        let mut result = Ok(());
+        for meta in listed {
+            let known = self.stored.lock().get(&meta.path).map(|s| s.modify_index);
+            if known == Some(meta.modify_index) {
+                continue;
+            }
+            let read = Read::Variable {
+                namespace: meta.namespace,
+                path: meta.path.clone(),
+            };
+            let variable = match api.read(Query::now(read)).await.map(|r| r.body) {
+                Ok(Body::Variable(Some(variable))) => variable,
+                Ok(_) => continue, // it is gone again
+                Err(error) => {
+                    result = Err(error);
+                    continue;
+                }
+            };
+            match Stored::read(&variable) {
+                Ok(stored) => {
+                    self.stored.lock().insert(meta.path, stored);
+                }
+                Err(reason) => tracing::warn!(
+                    target: "ingress", variable = %meta.path, reason,
+                    "a variable contains no certificate"
+                ),
+            }
+        }
+        result
+    }
+
+    pub(super) fn now(&self) -> Timestamp {
         Timestamp::from_nanosecond(i128::from(self.clock.wall())).unwrap_or(Timestamp::MAX)
     }
 

@@ -22,8 +22,8 @@ use tokio::time::Instant;
 use tower_http::compression::Compression;
 use tower_service::Service;
 
-use super::{Client, text, without_port};
 use crate::env::Env;
+use crate::proxy::http_server::{Client, text, without_port};
 use crate::proxy::routes::Route;
 use crate::proxy::routes::middleware::{Hash, Headers, Middleware, RateLimit};
 

@@ -1,9 +1,15 @@
+mod connections;
+mod tcp;
+
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
+use crate::env::sim::SimWorld;
+use crate::env::{Conn, timeout};
 use crate::model::ServiceRegistration;
 use crate::proxy::catalog::testing::{FakeServers, instance};
 use crate::proxy::http_server::IDLE_MAX;
@@ -11,6 +17,7 @@ use crate::proxy::http_server::IDLE_MAX;
 const HTTP: &str = "10.0.0.9:80";
 
 struct World {
+    sim: SimWorld,
     env: Env,
     cluster: Arc<FakeServers>,
     tasks: TaskSet,
@@ -33,22 +40,47 @@ fn tagged(address: &str, options: &[&str]) -> ServiceRegistration {
 
 impl World {
     async fn start(services: Vec<ServiceRegistration>) -> Self {
-        let env = Env::sim(1);
+        let sim = SimWorld::new(1);
+        let env = sim.env("ingress");
         let cluster = Arc::new(FakeServers::default());
         cluster.set(services);
         let tasks = TaskSet::new(CancellationToken::new());
-        let settings = Settings {
-            http: Some(env.net.listen(addr(HTTP)).await.unwrap()),
-            https: Some(env.net.listen(addr("10.0.0.9:8443")).await.unwrap()),
-            acme: None,
-        };
+        let mut settings = Settings::default();
+        for (name, port) in [("web", 80), ("websecure", 8443), ("db", 5432)] {
+            let listener = env.net.listen(SocketAddr::new(addr(HTTP).ip(), port)).await;
+            let name = name.to_string();
+            settings
+                .listeners
+                .push((EntryPoint { name, port }, listener.unwrap()));
+        }
         let run = run(env.clone(), cluster.clone(), settings, tasks.clone());
         TaskSet::new(CancellationToken::new()).spawn("entry", run);
+        // With a paused clock, this returns once the ingress has nothing left to do.
+        env.clock.sleep(Duration::from_millis(1)).await;
         Self {
+            sim,
             env,
             cluster,
             tasks,
         }
+    }
+
+    async fn connect(&self, port: u16) -> Conn {
+        let at = SocketAddr::new(addr(HTTP).ip(), port);
+        self.env
+            .net
+            .connect(at, Duration::from_secs(1))
+            .await
+            .unwrap()
+    }
+
+    /// An ingress for one instance with these tags, and the port of that instance.
+    async fn with_instance(tags: &[&str]) -> (Self, Box<dyn Listener>) {
+        let mut service = instance("10.0.0.1", 1, "dc1");
+        service.tags = tags.iter().map(ToString::to_string).collect();
+        let world = Self::start(vec![service]).await;
+        let listener = world.env.net.listen(addr("10.0.0.1:8080")).await.unwrap();
+        (world, listener)
     }
 
     /// A server whose responses say who it is and what it was asked. Returns the number of requests.
@@ -279,7 +311,8 @@ async fn a_dead_machine_does_not_keep_clients_waiting() {
     let services = ["10.0.0.1", "10.0.0.2"].map(|address| tagged(address, &rule));
     let world = World::start(services.to_vec()).await;
     world.serve("10.0.0.2").await;
-    let listener = world.env.net.listen(addr("10.0.0.1:8080")).await.unwrap();
+    let dying = world.sim.env("dying");
+    let listener = dying.net.listen(addr("10.0.0.1:8080")).await.unwrap();
     let mut silent = None;
     let client = async {
         let started = world.env.clock.now();
@@ -291,7 +324,7 @@ async fn a_dead_machine_does_not_keep_clients_waiting() {
     };
     let server = async {
         silent = Some(listener.accept().await.unwrap());
-        drop(listener);
+        world.sim.network().power_off("dying");
         std::future::pending::<()>().await;
     };
     tokio::select! {

@@ -2,8 +2,72 @@
 //!
 //! Pure.
 
-use super::Requests;
+use std::sync::Arc;
+
+use super::labels::Options;
 use super::middleware::Middleware;
+use super::tcp::TcpRoute;
+use super::{Backend, Protocol, Requests, Route, Routes, Service};
+
+impl Service<'_> {
+    /// Adds the route for what follows `urlprefix-`.
+    pub(super) fn add_fabio_route(&self, tag: &str, routes: &mut Routes) -> Result<(), String> {
+        let words: Vec<&str> = tag.split_whitespace().collect();
+        let (source, options) = words.split_first().ok_or("it is empty")?;
+        if options.contains(&"proto=tcp") {
+            routes
+                .tcp
+                .push(Arc::new(self.fabio_tcp_route(source, options)?));
+            return Ok(());
+        }
+        let (requests, middlewares) = parse(tag)?;
+        let protocol = match (
+            options.contains(&"proto=https"),
+            options.contains(&"tlsskipverify=true"),
+        ) {
+            (false, _) => Protocol::Http1,
+            (true, false) => Protocol::Https,
+            (true, true) => Protocol::UnverifiedHttps,
+        };
+        let backend = self.backend_with(Options::default())?;
+        routes.list.push(Route {
+            name: source.to_string(),
+            priority: requests.priority,
+            plain: true,
+            secure: true,
+            domains: Vec::new(),
+            rule: requests.rule,
+            text: requests.text,
+            middlewares,
+            backend: Arc::new(Backend {
+                protocol,
+                ..backend
+            }),
+        });
+        Ok(())
+    }
+
+    /// `:PORT` takes all connections to a port, `HOST/` those with TLS for a host.
+    fn fabio_tcp_route(&self, source: &str, words: &[&str]) -> Result<TcpRoute, String> {
+        let is_known = |word: &str| word == "proto=tcp" || word.starts_with("weight=");
+        if let Some(word) = words.iter().find(|word| !is_known(word)) {
+            return Err(format!("the option {word} is not supported"));
+        }
+        let mut options = Options::default();
+        let mut set = |name: &str, value: &str| options.set(name.to_string(), value.to_string());
+        let host = source.trim_end_matches('/');
+        if source.starts_with(':') {
+            set("rule", "HostSNI(`*`)");
+            set("entrypoints", source);
+        } else if host.is_empty() || host.contains([':', '/', '*']) {
+            return Err("only TCP routes of the forms :PORT and HOST/ are supported".to_string());
+        } else {
+            set("rule", &format!("HostSNI(`{host}`)"));
+            set("tls.passthrough", "true");
+        }
+        self.tcp_route(source, options)
+    }
+}
 
 /// Which requests the tag is for. `tag`: what follows `urlprefix-`.
 pub(super) fn requests(tag: &str) -> Result<Requests, String> {
@@ -20,7 +84,7 @@ pub(super) fn requests(tag: &str) -> Result<Requests, String> {
 }
 
 /// Parses what follows `urlprefix-`.
-pub(super) fn parse(tag: &str) -> Result<(Requests, Vec<Middleware>), String> {
+fn parse(tag: &str) -> Result<(Requests, Vec<Middleware>), String> {
     let mut middlewares = Vec::new();
     for word in tag.split_whitespace().skip(1) {
         match word.split_once('=') {
@@ -31,7 +95,8 @@ pub(super) fn parse(tag: &str) -> Result<(Requests, Vec<Middleware>), String> {
                 middlewares.push(Middleware::AddPrefix(prefix.to_string()));
             }
             // All instances have the same weight.
-            Some(("proto", "http") | ("weight", _)) => {}
+            Some(("weight", _)) => {}
+            Some(("proto", "http" | "https") | ("tlsskipverify", "true" | "false")) => {}
             _ => return Err(format!("the option {word} is not supported")),
         }
     }
@@ -57,7 +122,7 @@ mod tests {
             assert_eq!(requests.text, rule);
             assert_eq!(found.len(), middlewares);
         }
-        for tag in [":1234 proto=tcp", "a/ auth=basic", "a/ allow=ip:10.0.0.0/8"] {
+        for tag in [":1234", "a/ auth=basic", "a/ allow=ip:10.0.0.0/8"] {
             assert!(parse(tag).is_err(), "{tag}");
         }
     }

@@ -18,14 +18,14 @@ impl Options {
         self.0.remove(name)
     }
 
-    /// Removes an option.with several values.
+    /// Removes an option with several values.
     pub(super) fn take_list(&mut self, name: &str) -> Vec<String> {
         let text = self.take(name).unwrap_or_default();
         let values = text.split(',').map(|value| value.trim().to_string());
         values.filter(|value| !value.is_empty()).collect()
     }
 
-    /// Removes an option.that is `true` or `false`.
+    /// Removes an option that is `true` or `false`.
     pub(super) fn take_bool(&mut self, name: &str) -> Result<Option<bool>, String> {
         let parsed = self.take(name).map(|text| match text.trim() {
             "true" | "1" => Ok(true),
@@ -35,7 +35,7 @@ impl Options {
         parsed.transpose()
     }
 
-    /// Removes an option.that is a number.
+    /// Removes an option that is a number.
     pub(super) fn take_number<T: std::str::FromStr>(
         &mut self,
         name: &str,
@@ -70,13 +70,20 @@ impl Options {
     }
 }
 
-/// The objects in the tags of a service, by name.
+/// The objects for one protocol, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Labels {
-    pub(super) enable: Option<bool>,
+pub(super) struct Objects {
     pub(super) routers: BTreeMap<String, Options>,
     pub(super) services: BTreeMap<String, Options>,
     pub(super) middlewares: BTreeMap<String, Options>,
+}
+
+/// The objects in the tags of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Labels {
+    pub(super) enable: Option<bool>,
+    pub(super) http: Objects,
+    pub(super) tcp: Objects,
     /// Tags for Traefik that are not understood.
     pub(super) unknown: Vec<String>,
 }
@@ -109,19 +116,22 @@ impl Labels {
                 return true;
             }
             // They choose between networks, and between Traefiks.
-            "tags" | "docker.network" | "consulcatalog.connect" => return true,
+            "tags" | "docker.network" => return true,
+            "consulcatalog.connect" => return value == "false",
             _ => {}
         }
-        let Some((kind, rest)) = lower
-            .strip_prefix("http.")
-            .and_then(|rest| rest.split_once('.'))
-        else {
+        let (of_protocol, rest) = match lower.split_once('.') {
+            Some(("http", rest)) => (&mut self.http, rest),
+            Some(("tcp", rest)) => (&mut self.tcp, rest),
+            _ => return false,
+        };
+        let Some((kind, rest)) = rest.split_once('.') else {
             return false;
         };
         let objects = match kind {
-            "routers" => &mut self.routers,
-            "services" => &mut self.services,
-            "middlewares" => &mut self.middlewares,
+            "routers" => &mut of_protocol.routers,
+            "services" => &mut of_protocol.services,
+            "middlewares" => &mut of_protocol.middlewares,
             _ => return false,
         };
         let Some((name, option)) = rest.split_once('.') else {
@@ -144,11 +154,11 @@ mod tests {
             "traefik.enable=true",
             "traefik.http.routers.Web.rule=Host(`a`) && Query(`b=c`)",
             "traefik.http.routers.web.entryPoints = web, websecure",
-            "traefik.tcp.routers.db.rule=HostSNI(`*`)",
+            "traefik.udp.routers.dns.entrypoints=dns",
         ];
         let labels = Labels::parse(&tags.map(str::to_string));
         assert_eq!(labels.enable, Some(true));
-        let mut web = labels.routers["web"].clone();
+        let mut web = labels.http.routers["web"].clone();
         assert_eq!(web.take("rule").unwrap(), "Host(`a`) && Query(`b=c`)");
         assert_eq!(web.take_list("entrypoints"), ["web", "websecure"]);
         web.finish().unwrap();

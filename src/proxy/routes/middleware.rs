@@ -248,7 +248,7 @@ mod tests {
             .iter()
             .map(|o| format!("traefik.http.middlewares.m.{o}"));
         let labels = Labels::parse(&tags.collect::<Vec<_>>());
-        Middleware::parse(&labels.middlewares["m"])
+        Middleware::parse(&labels.http.middlewares["m"])
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The HTTP routes that services ask for with their tags, in the languages of Traefik and Fabio.
+//! The HTTP and TCP routes that services ask for with their tags, in the languages of Traefik and Fabio.
 //!
 //! Pure. A service whose tags are not understood has no route, and the reason is listed: without one
 //! of its middlewares, a route might admit requests that it should refuse.
@@ -9,6 +9,7 @@ mod labels;
 pub mod middleware;
 mod password;
 pub mod rule;
+pub mod tcp;
 #[cfg(test)]
 mod tests;
 
@@ -19,11 +20,13 @@ use sha2::{Digest, Sha256};
 
 use crate::model::address::join_host_port;
 use crate::model::{Namespace, ServiceRegistration};
+use crate::proxy::balance::Targets;
 use crate::proxy::instances::works;
 
-use labels::{Labels, Options};
+use labels::{Labels, Objects, Options};
 use middleware::Middleware;
 use rule::{Request, Rule};
+use tcp::TcpRoute;
 
 /// How many middlewares a router may have, with those in chains, which may contain each other.
 const MIDDLEWARES_MAX: usize = 100;
@@ -35,6 +38,7 @@ const PLAIN: [&str; 3] = ["web", "http", "insecure"];
 #[derive(Debug, Default)]
 pub struct Routes {
     pub list: Vec<Route>,
+    pub tcp: Vec<Arc<TcpRoute>>,
     pub problems: Vec<Problem>,
     refused: Vec<Refused>,
 }
@@ -60,16 +64,18 @@ pub struct Route {
     /// Whether it is for requests without TLS, and for those with it.
     pub plain: bool,
     pub secure: bool,
+    /// The names in `tls.domains`, such as `*.example.com`.
+    pub domains: Vec<String>,
     pub middlewares: Vec<Middleware>,
     pub backend: Arc<Backend>,
 }
 
 /// The instances of a service that work.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct Backend {
     pub namespace: Namespace,
     pub service: String,
-    pub targets: Vec<Target>,
+    pub targets: Targets,
     pub protocol: Protocol,
     /// Whether instances get the host that the client asked for.
     pub passes_host: bool,
@@ -87,11 +93,15 @@ pub struct Target {
 }
 
 /// What instances speak.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Protocol {
     Http1,
     /// HTTP/2 without TLS, for gRPC.
     H2c,
+    /// HTTP/1 with TLS.
+    Https,
+    /// The same with any certificate.
+    UnverifiedHttps,
 }
 
 /// Why a tag has no effect.
@@ -125,20 +135,23 @@ impl Routes {
         let services: Vec<Service<'_>> = instances.into_values().map(Service::new).collect();
         let mut middlewares: BTreeMap<(&Namespace, &str), &Options> = BTreeMap::new();
         for service in &services {
-            for (name, options) in &service.labels.middlewares {
+            for (name, options) in &service.labels.http.middlewares {
                 middlewares.insert((service.namespace(), name), options);
             }
         }
         let mut routes = Self::default();
         for service in &services {
             let find = |name: &str| {
-                let own = service.labels.middlewares.get(name);
+                let own = service.labels.http.middlewares.get(name);
                 own.or_else(|| middlewares.get(&(service.namespace(), name)).copied())
             };
             service.add_to(&mut routes, &find);
         }
         let key = |route: &Route| (std::cmp::Reverse(route.priority), route.name.clone());
         routes.list.sort_by_cached_key(key);
+        routes
+            .tcp
+            .sort_by_key(|route| std::cmp::Reverse(route.priority));
         routes
     }
 
@@ -174,13 +187,21 @@ impl Routes {
     }
 
     /// The hosts that need a certificate which everybody accepts: those with a route only for requests
-    /// with TLS. No authority signs for names that only this machine knows.
+    /// with TLS, after the wildcards of these routes. No authority signs for names that only this
+    /// machine knows.
     pub fn certified_hosts(&self) -> BTreeSet<&str> {
         let secure = self
             .list
             .iter()
             .filter(|route| route.secure && !route.plain);
-        let hosts = secure.flat_map(|route| route.rule.hosts());
+        let http = secure.map(|route| (&route.rule, &route.domains));
+        let tcp = self
+            .terminating()
+            .map(|route| (&route.rule, &route.domains));
+        let hosts = http.chain(tcp).flat_map(|(rule, domains)| {
+            let wildcards = domains.iter().filter(|name| name.starts_with("*."));
+            wildcards.map(String::as_str).chain(rule.hosts())
+        });
         let is_public = |host: &&str| {
             let is_ip = host.parse::<std::net::IpAddr>().is_ok();
             host.contains('.') && !host.ends_with(".localhost") && !is_ip
@@ -191,7 +212,9 @@ impl Routes {
     /// The hosts that routes with TLS name.
     pub fn secure_hosts(&self) -> BTreeSet<&str> {
         let secure = self.list.iter().filter(|route| route.secure);
-        secure.flat_map(|route| route.rule.hosts()).collect()
+        let rules = secure.map(|route| &route.rule);
+        let rules = rules.chain(self.terminating().map(|route| &route.rule));
+        rules.flat_map(Rule::hosts).collect()
     }
 }
 
@@ -241,8 +264,11 @@ impl<'a> Service<'a> {
         let unknown = self.labels.unknown.iter();
         reasons.extend(unknown.map(|tag| format!("{tag}: the tag is not supported")));
         if self.labels.enable != Some(false) {
-            let mut routers = self.labels.routers.clone();
-            if routers.is_empty() && self.labels.enable == Some(true) {
+            let mut routers = self.labels.http.routers.clone();
+            if routers.is_empty()
+                && self.labels.tcp.routers.is_empty()
+                && self.labels.enable == Some(true)
+            {
                 routers.insert(self.name().to_ascii_lowercase(), Options::default());
             }
             for (name, mut options) in routers {
@@ -255,19 +281,22 @@ impl<'a> Service<'a> {
                     Err(reason) => reasons.push(format!("router {name}: {reason}")),
                 }
             }
+            for (name, options) in &self.labels.tcp.routers {
+                match self.tcp_route(name, options.clone()) {
+                    Ok(route) => routes.tcp.push(Arc::new(route)),
+                    Err(reason) => reasons.push(format!("TCP router {name}: {reason}")),
+                }
+            }
         }
         for tag in &self.instances[0].tags {
-            if let Some(source) = tag.strip_prefix("urlprefix-") {
-                match self.fabio_route(source) {
-                    Ok(route) => routes.list.push(route),
-                    Err(reason) => {
-                        let requests = fabio::requests(source);
-                        routes
-                            .refused
-                            .extend(requests.map(|requests| self.refuse(requests)));
-                        reasons.push(format!("{tag}: {reason}"));
-                    }
-                }
+            if let Some(source) = tag.strip_prefix("urlprefix-")
+                && let Err(reason) = self.add_fabio_route(source, routes)
+            {
+                let requests = fabio::requests(source);
+                routes
+                    .refused
+                    .extend(requests.map(|requests| self.refuse(requests)));
+                reasons.push(format!("{tag}: {reason}"));
             }
         }
         routes
@@ -310,10 +339,8 @@ impl<'a> Service<'a> {
         let (mut middlewares, mut left) = (Vec::new(), MIDDLEWARES_MAX);
         let names = options.take_list("middlewares");
         add_middlewares(&names, find, &mut left, &mut middlewares)?;
-        let tls = options.take_bool("tls")?;
-        // Certificates are for the hosts in the rule.
-        let tls_options = options.take_all("tls.");
-        let tls = tls.unwrap_or(!tls_options.is_empty());
+        let domains = take_tls(&mut options)?;
+        let tls = domains.is_some();
         let points = options.take_list("entrypoints");
         let names = |known: &[&str]| {
             let mut points = points.iter();
@@ -332,30 +359,17 @@ impl<'a> Service<'a> {
             priority: requests.priority,
             plain: !tls && (plain || points.is_empty()),
             secure: tls || secure || points.is_empty(),
+            domains: domains.unwrap_or_default(),
             rule: requests.rule,
             text: requests.text,
             middlewares,
-            backend: Arc::new(self.backend(service.as_deref())?),
-        })
-    }
-
-    fn fabio_route(&self, source: &str) -> Result<Route, String> {
-        let (requests, middlewares) = fabio::parse(source)?;
-        Ok(Route {
-            name: self.name().to_string(),
-            priority: requests.priority,
-            plain: true,
-            secure: true,
-            rule: requests.rule,
-            text: requests.text,
-            middlewares,
-            backend: Arc::new(self.backend_with(Options::default())?),
+            backend: Arc::new(self.backend(&self.labels.http, service.as_deref())?),
         })
     }
 
     /// The instances as the tags describe them; `named`: the service in the tags that a router uses.
-    fn backend(&self, named: Option<&str>) -> Result<Backend, String> {
-        let services = &self.labels.services;
+    fn backend(&self, objects: &Objects, named: Option<&str>) -> Result<Backend, String> {
+        let services = &objects.services;
         let options = match named.map(own_name) {
             Some(Ok(name)) => {
                 let found = services.get(&name.to_ascii_lowercase());
@@ -388,6 +402,7 @@ impl<'a> Service<'a> {
         let protocol = match scheme.as_deref() {
             None | Some("http") => Protocol::Http1,
             Some("h2c") => Protocol::H2c,
+            Some("https") => Protocol::Https,
             Some(other) => return Err(format!("the scheme {other} is not supported")),
         };
         let is_sticky = sticky.unwrap_or(cookie_name.is_some() || !more.is_empty());
@@ -407,6 +422,18 @@ impl<'a> Service<'a> {
                 .then(|| cookie_name.unwrap_or_else(|| format!("_{}", short_hash(self.name())))),
         })
     }
+}
+
+/// Removes the options of a router for TLS. Returns the names in `tls.domains`; `None`: it has no TLS.
+fn take_tls(options: &mut Options) -> Result<Option<Vec<String>>, String> {
+    let enabled = options.take_bool("tls")?;
+    let all = options.take_all("tls.");
+    let domains = all.iter().filter(|(name, _)| name.starts_with("domains["));
+    let domains = domains.flat_map(|(_, names)| names.split(','));
+    let domains = domains.map(|name| name.trim().to_ascii_lowercase());
+    Ok(enabled
+        .unwrap_or(!all.is_empty())
+        .then(|| domains.collect()))
 }
 
 /// The first digits of a hash.

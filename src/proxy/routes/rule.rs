@@ -45,7 +45,20 @@ pub enum Rule {
 impl Rule {
     /// Parses a rule of Traefik 2 or 3.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let mut parser = Parser { text, at: 0 };
+        Self::parse_with(text, matcher)
+    }
+
+    /// Parses the rule of a TCP router. Its hosts are the names that clients ask for with TLS (SNI).
+    pub fn parse_tcp(text: &str) -> Result<Self, String> {
+        Self::parse_with(text, tcp_matcher)
+    }
+
+    fn parse_with(text: &str, matcher: Matcher) -> Result<Self, String> {
+        let mut parser = Parser {
+            text,
+            at: 0,
+            matcher,
+        };
         let rule = parser.any(0)?;
         parser.skip_spaces();
         if parser.at < text.len() {
@@ -80,6 +93,16 @@ impl Rule {
         }
     }
 
+    /// Whether the rule is for certain hosts only.
+    pub fn needs_host(&self) -> bool {
+        match self {
+            Self::Host(_) | Self::HostRegexp(_) => true,
+            Self::All(rules) => rules.iter().any(Self::needs_host),
+            Self::Any(rules) => rules.iter().all(Self::needs_host),
+            _ => false,
+        }
+    }
+
     /// The hosts that the rule names.
     pub fn hosts(&self) -> Vec<&str> {
         match self {
@@ -90,7 +113,11 @@ impl Rule {
     }
 }
 
+/// Makes the rule for the name of a matcher and its arguments.
+type Matcher = fn(&str, Vec<String>) -> Result<Rule, String>;
+
 struct Parser<'a> {
+    matcher: Matcher,
     text: &'a str,
     at: usize,
 }
@@ -161,7 +188,7 @@ impl<'a> Parser<'a> {
         }
         self.at += name.len();
         let args = self.args()?;
-        matcher(&name, args)
+        (self.matcher)(&name, args)
     }
 
     fn args(&mut self) -> Result<Vec<String>, String> {
@@ -198,6 +225,16 @@ fn one_or(mut rules: Vec<Rule>, many: fn(Vec<Rule>) -> Rule) -> Rule {
             rules.extend(last);
             many(rules)
         }
+    }
+}
+
+fn tcp_matcher(name: &str, args: Vec<String>) -> Result<Rule, String> {
+    match name {
+        "HostSNI" if args.iter().any(|host| host == "*") => Ok(Rule::All(Vec::new())),
+        "HostSNI" => matcher("Host", args),
+        "HostSNIRegexp" => matcher("HostRegexp", args),
+        "ClientIP" => matcher(name, args),
+        _ => Err(format!("the matcher {name} is not supported for TCP")),
     }
 }
 

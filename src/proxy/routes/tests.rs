@@ -4,6 +4,7 @@ use hyper::HeaderMap;
 
 use super::*;
 use crate::model::service::ServiceHealth;
+use crate::model::traffic::EntryPoint;
 use crate::proxy::catalog::testing::instance;
 
 /// An instance of `name` with these tags.
@@ -117,7 +118,7 @@ fn the_highest_priority_wins_and_by_default_the_longest_rule() {
         ("/x", "all"),
         ("/api/x", "api"),
         ("/api", "first"),
-        ("/api/v2/x", "web"),
+        ("/api/v2/x", "/api/v2/"),
     ] {
         let found = find(&routes, &format!("http://a{path}"));
         assert_eq!(found, format!("{route}:10.0.0.1:8080"));
@@ -185,8 +186,23 @@ fn what_is_not_understood_has_no_route_and_is_named() {
         let tag = format!("traefik.http.routers.a.{tag}");
         assert_eq!(problem(&[&tag]), reason);
     }
-    let tcp = "traefik.tcp.routers.a.rule=HostSNI(`*`)";
-    assert_eq!(problem(&[tcp]), format!("{tcp}: the tag is not supported"));
+    for tag in [
+        "traefik.udp.routers.a.entrypoints=dns",
+        "traefik.consulcatalog.connect=true",
+    ] {
+        assert_eq!(problem(&[tag]), format!("{tag}: the tag is not supported"));
+    }
+    for (rule, reason) in [
+        ("HostSNI(`*`)", "a rule for all hosts needs entrypoints"),
+        (
+            "HostSNI(`a`)",
+            "without tls, clients name no host: use HostSNI(`*`)",
+        ),
+        ("Path(`/`)", "the matcher Path is not supported for TCP"),
+    ] {
+        let tag = format!("traefik.tcp.routers.a.rule={rule}");
+        assert_eq!(problem(&[&tag]), format!("TCP router a: {reason}"));
+    }
 }
 
 #[test]
@@ -241,5 +257,50 @@ fn chains_that_contain_each_other_often_end_soon() {
     assert_eq!(
         routes.problems[0].reason,
         "router web: it has too many middlewares"
+    );
+}
+
+#[test]
+fn connections_are_routed_by_port_and_host() {
+    let tags = [
+        "traefik.tcp.routers.db.rule=HostSNI(`*`)",
+        "traefik.tcp.routers.db.entrypoints=Postgres",
+        "traefik.tcp.routers.named.rule=HostSNI(`db.example`)",
+        "traefik.tcp.routers.named.tls.domains[0].main=example.org",
+        "traefik.tcp.routers.named.tls.domains[0].sans=*.example.org",
+        "traefik.tcp.routers.rest.rule=HostSNI(`*`)",
+        "traefik.tcp.routers.rest.entrypoints=https",
+        "traefik.tcp.routers.rest.tls.passthrough=true",
+        "traefik.http.routers.web.rule=Host(`web.example`)",
+        "urlprefix-:6379 proto=tcp",
+        "urlprefix-own.example/ proto=tcp",
+    ];
+    let routes = Routes::new(&[tagged("db", "10.0.0.1", &tags)]);
+    assert_eq!(routes.problems, []);
+    for (name, port, host, route) in [
+        ("postgres", 5432, None, Some("db")),
+        ("postgres", 5432, Some("db.example"), Some("named")),
+        ("postgres", 5432, Some("other.example"), Some("db")),
+        ("redis", 6379, None, Some(":6379")),
+        ("ssh", 22, None, None),
+        ("websecure", 443, Some("own.example"), Some("own.example/")),
+        ("websecure", 443, Some("other.example"), Some("rest")),
+        ("websecure", 443, Some("web.example"), None),
+        ("websecure", 6379, None, None),
+    ] {
+        let entry = EntryPoint {
+            name: name.to_string(),
+            port,
+        };
+        let found = routes.find_tcp(&entry, host, IpAddr::from([10, 0, 0, 9]));
+        assert_eq!(
+            found.map(|found| found.name.as_str()),
+            route,
+            "{name} {host:?}"
+        );
+    }
+    assert_eq!(
+        Vec::from_iter(routes.certified_hosts()),
+        ["*.example.org", "db.example"]
     );
 }

@@ -10,8 +10,8 @@ use hyper::header::CONTENT_TYPE;
 use super::{LOOPBACK, Proxy};
 use crate::env::{Conn, TaskSet, prometheus};
 use crate::model::connect::{ExposedPath, MeshService};
-use crate::proxy::http_server::{self, host_of};
-use crate::proxy::ingress::{Client, text};
+use crate::proxy::balance::Targets;
+use crate::proxy::http_server::{self, Client, host_of, text};
 use crate::proxy::routes::{Backend, Protocol, Target};
 
 impl Proxy {
@@ -24,7 +24,7 @@ impl Proxy {
         tasks: &TaskSet,
     ) {
         let respond = |request: hyper::Request<_>| {
-            let (proxy, tasks) = (self.clone(), tasks.clone());
+            let proxy = self.clone();
             async move {
                 let settings = &proxy.settings.current().settings;
                 let path = request.uri().path();
@@ -39,9 +39,7 @@ impl Proxy {
                     addr: from,
                     is_secure: false,
                 };
-                let response = proxy
-                    .forwarder
-                    .forward(&backend, request, &host, client, &tasks);
+                let response = proxy.forwarder.forward(&backend, request, &host, client);
                 response.await
             }
         };
@@ -67,10 +65,10 @@ fn backend(service: &MeshService, exposed: &ExposedPath) -> Backend {
     Backend {
         namespace: service.namespace.as_str().into(),
         service: service.name.clone(),
-        targets: vec![Target {
+        targets: Targets::from_iter([Target {
             address: format!("{LOOPBACK}:{}", exposed.local_port),
             id: String::new(),
-        }],
+        }]),
         protocol: if exposed.http2 {
             Protocol::H2c
         } else {

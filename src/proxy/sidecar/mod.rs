@@ -27,7 +27,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::settings::{Current, SettingsFile};
 use super::balance::Balancer;
-use super::ingress::forward::Forwarder;
+use super::connector::Direct;
+use super::forward::Forwarder;
 use crate::env::log::{Format, Level};
 use crate::env::tls::{self, Certificate, Secured};
 use crate::env::{Conn, Env, Listener, TaskSet, real, timeout};
@@ -145,7 +146,14 @@ fn start(env: &Env, settings: SettingsFile, listeners: Listeners, tasks: &TaskSe
         balancers: std::iter::repeat_with(Balancer::default)
             .take(upstreams)
             .collect(),
-        forwarder: Forwarder::new(env, Balancer::default()),
+        forwarder: Forwarder::new(
+            env,
+            Direct {
+                env: env.clone(),
+                tls: None,
+            },
+            tasks,
+        ),
     });
     for (purpose, listener) in listeners.0 {
         let (proxy, set) = (proxy.clone(), tasks.clone());

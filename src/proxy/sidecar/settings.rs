@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use crate::env::tls::{self, ClientConfig, Clients, Identity, Protocol, ServerConfig};
 use crate::model::connect::ProxySettings;
+use crate::proxy::balance::Targets;
 use crate::proxy::routes::Target;
 
 /// The file, and what it said last.
@@ -30,7 +31,7 @@ pub(super) struct Current {
     /// For connections to upstreams.
     pub(super) client: Arc<ClientConfig>,
     /// The instances of each upstream.
-    pub(super) targets: Vec<Vec<Target>>,
+    pub(super) targets: Vec<Targets>,
 }
 
 impl SettingsFile {

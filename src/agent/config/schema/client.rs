@@ -349,6 +349,22 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     ("client.ingress.https", Supported("The same with TLS.")),
     (
+        "client.ingress.tcp.*",
+        Supported(
+            "A port for TCP routes, with the name that `entrypoints` in tags refer to: `tcp { postgres = 5432 }`.",
+        ),
+    ),
+    (
+        "client.ingress.backend_ca_file",
+        Supported(
+            "The authorities of instances that speak HTTPS. Default: those that the machine trusts.",
+        ),
+    ),
+    (
+        "client.ingress.backend_tls_skip_verify",
+        Supported("Accepts any certificate of such instances. Default `false`."),
+    ),
+    (
         "client.ingress.acme.email",
         Supported(
             "Gets certificates by ACME for the hosts that have routes only with TLS. The authority sends warnings to this address.",
@@ -362,6 +378,26 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
         "client.ingress.acme.ca_file",
         Supported(
             "The certificate of the authority's own server, if the machine does not trust it.",
+        ),
+    ),
+    (
+        "client.ingress.acme.challenge",
+        Supported(
+            "How the authority checks hosts: `http-01`, `tls-alpn-01` or `dns-01`. Default: `dns-01` with a `dns_webhook`, else `http-01`.",
+        ),
+    ),
+    (
+        "client.ingress.acme.dns_webhook",
+        Supported("The URL of a server that adds and removes TXT records."),
+    ),
+    (
+        "client.ingress.acme.dns_webhook_auth",
+        Supported("`USER:PASSWORD` for that server."),
+    ),
+    (
+        "client.ingress.acme.dns_delay",
+        Supported(
+            "How long a new record takes to reach all name servers of its zone. Default `1m`.",
         ),
     ),
     (

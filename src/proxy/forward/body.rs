@@ -25,8 +25,7 @@ impl SharedBody {
 
     /// Whether all of it can still be sent.
     pub(super) fn is_whole(&self) -> bool {
-        let state = self.0.lock();
-        !state.is_read || state.body.size_hint().exact() == Some(0)
+        !self.0.lock().is_read
     }
 }
 
@@ -39,8 +38,9 @@ impl Body for SharedBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         let mut state = self.0.lock();
-        state.is_read = true;
-        Pin::new(&mut state.body).poll_frame(cx)
+        let frame = Pin::new(&mut state.body).poll_frame(cx);
+        state.is_read |= matches!(frame, Poll::Ready(Some(_)));
+        frame
     }
 
     fn is_end_stream(&self) -> bool {
