@@ -41,7 +41,7 @@ Version: $version
 Architecture: $(dpkg --print-architecture)
 Maintainer: The Tumen authors <maintainers@example.invalid>
 Depends: libc6
-Recommends: docker.io | docker-ce
+Recommends: docker.io | docker-ce, iproute2, nftables
 Section: admin
 Priority: optional
 Description: Runs jobs on a cluster of machines

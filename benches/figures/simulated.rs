@@ -280,6 +280,7 @@ fn status(alloc: &Allocation) -> AllocUpdate {
     let tasks = alloc.task_group().map(|group| group.tasks.iter());
     let tasks = tasks.into_iter().flatten();
     AllocUpdate {
+        network: None,
         id: alloc.id,
         client_status: if runs {
             AllocClientStatus::Running

@@ -238,7 +238,10 @@ impl Targets {
             disk.put(&path, Some(bad));
             self.cluster.start("s1").await;
         });
-        assert_eq!(self.cluster.trace.failures(), [""; 0], "{}", path.display());
+        // In other runs, in which nobody damages files, this error is a failure.
+        let mut failures = self.cluster.trace.failures();
+        failures.retain(|failure| !failure.contains("the Raft log is damaged"));
+        assert_eq!(failures, [""; 0], "{}", path.display());
     }
 }
 

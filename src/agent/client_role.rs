@@ -10,6 +10,7 @@ use crate::client::driver::docker::DockerDriver;
 use crate::client::driver::exec::{ExecDriver, ExecOptions, Host, Kind};
 use crate::client::driver::mock::MockDriver;
 use crate::client::driver::{Drivers, NodeFacts};
+use crate::client::network::HostNetworks;
 use crate::client::{self, Client, Identity};
 use crate::env::alloc_fs::RootedPath;
 use crate::env::{Env, Store};
@@ -70,15 +71,19 @@ pub(super) async fn start(
         core_mhz: f64::from(facts.cpu_mhz.max(1)),
         state_dir: dirs.state.clone(),
     };
-    let drivers = match given {
-        Some(drivers) => drivers,
-        None => drivers(config, settings, env, &node, dirs, &gateways),
+    let (drivers, host_networks) = match given {
+        Some(drivers) => (drivers, None),
+        None => (
+            drivers(config, settings, env, &node, dirs, &gateways),
+            HostNetworks::open(env.clock.clone(), &settings.networks, &node, gateways),
+        ),
     };
     let dependencies = client::Dependencies {
         env: env.clone(),
         api,
         nodes,
         drivers,
+        host_networks,
         store,
         fs: env.files.clone(),
         identity,
@@ -193,7 +198,8 @@ fn drivers(
     let mut drivers = Drivers::new();
     for (name, options) in [("docker", &config.docker), ("podman", &config.podman)] {
         if allowed(name).unwrap_or(true) {
-            let (clock, options) = (env.clock.clone(), options.clone());
+            let (clock, mut options) = (env.clock.clone(), options.clone());
+            options.bridge_subnet_ipv6 = settings.networks.subnet_ipv6;
             let (node, gateways) = (node.clone(), Some(gateways.clone()));
             let engine = DockerDriver::new(clock, options, node, gateways, token.clone());
             drivers.insert(name, Arc::new(engine));
@@ -215,8 +221,8 @@ fn drivers(
             drivers.insert(name, Arc::new(driver));
         }
     }
-    if allowed("docker").unwrap_or(true) {
-        // The networks of its groups need Docker.
+    // Proxies run beside the tasks of any of these.
+    if !drivers.is_empty() {
         let options = ExecOptions::default();
         let proxies = ExecDriver::new(Kind::ConnectProxy, options, host, token.clone());
         drivers.insert(PROXY_DRIVER, Arc::new(proxies));

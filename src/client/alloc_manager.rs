@@ -93,7 +93,9 @@ impl AllocManager {
         let mut unfinished = runners.values().filter(|r| !r.is_finished());
         let has_address = |runner: &&RunnerHandle| {
             let network = runner.network.lock();
-            network.as_ref().is_some_and(|n| n.address == address)
+            network
+                .as_ref()
+                .is_some_and(|n| n.address == address || n.address_ipv6 == address)
         };
         unfinished
             .find(has_address)
@@ -221,6 +223,7 @@ impl AllocManager {
             client_description: "the client does not know this allocation any more".to_string(),
             task_states: alloc.task_states.clone(),
             healthy: None,
+            network: None,
         });
     }
 

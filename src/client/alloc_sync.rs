@@ -207,7 +207,12 @@ async fn send(env: &Env, api: &dyn Api, identity: Identity, batch: &Batch) -> Re
         }
     }
     if !batch.updates.is_empty() {
-        let updates: Vec<AllocUpdate> = batch.updates.values().cloned().collect();
+        let mut updates: Vec<AllocUpdate> = batch.updates.values().cloned().collect();
+        if batch.level < Level::NETWORK_STATUS {
+            for update in &mut updates {
+                update.network = None;
+            }
+        }
         let op = Op::UpdateAllocs(from, updates.into());
         call(env, api, op).await?;
     }

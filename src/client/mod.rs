@@ -13,6 +13,7 @@
 //! | `node updater` | takes the fingerprint every 30 s, registers changes ([`node_registration`]) |
 //! | `node identity` | renews the signed identity of the node ([`node_identity`]) |
 //! | `disconnect watcher` | applies `stop_on_client_after` ([`disconnect`]) |
+//! | `networks` | restores lost firewall rules, repeats failed removals ([`network`]) |
 //! | `eligibility` | ends the drain of the last shutdown, then ends itself ([`drain`]) |
 //! | `template value` | one for each value that templates read ([`task_templates`]) |
 //! | `Vault attributes` | asks Vault for its version, for constraints ([`vault`]) |
@@ -42,6 +43,7 @@ mod identity;
 mod lifecycle;
 mod links;
 pub mod logs;
+pub mod network;
 mod node_api;
 mod node_identity;
 mod node_meta;
@@ -89,8 +91,11 @@ use drain::EligibilityRestorer;
 use driver::Drivers;
 use fingerprint::NodeConfig;
 use host_stats::HostStatsCollector;
+use network::{HostNetworks, Networks};
 use node_meta::{Meta, NodeMeta};
-use node_registration::{NodeUpdater, Registration, add_vault, disk_total_mb, fingerprint_node};
+use node_registration::{
+    NodeUpdater, Registration, add_attributes, disk_total_mb, fingerprint_node,
+};
 use state_db::{AllocRecord, StateDb};
 use task_templates::cluster_values;
 use vault::Vault;
@@ -133,6 +138,8 @@ pub struct Dependencies {
     /// The clients of other agents.
     pub nodes: Arc<dyn Nodes>,
     pub drivers: Drivers,
+    /// `None`: only the Docker driver makes networks for groups.
+    pub host_networks: Option<HostNetworks>,
     pub store: Arc<dyn Store>,
     pub fs: Arc<dyn AllocFs>,
     pub identity: Identity,
@@ -182,19 +189,20 @@ impl Client {
         let drivers = Arc::new(deps.drivers);
         let state_db = StateDb::new(deps.store);
         let last_index = state_db.last_index().await?;
-        let records = load_allocs(&state_db, &drivers, last_index).await?;
+        let networks = Arc::new(Networks::new(&drivers, deps.host_networks));
+        let records = load_allocs(&state_db, &drivers, &networks, last_index).await?;
         let disk = disk_total_mb(&env, &config, &state_db, !records.is_empty()).await?;
         config.node.disk_total_mb = Some(disk);
         let meta = Arc::new(NodeMeta::load(config.node.meta.clone(), state_db.clone()).await?);
         let (fs, dir) = (deps.fs.clone(), config.host_volumes_dir.clone());
         let volumes = CreatedVolumes::load(fs, dir, &config.node, state_db.clone()).await?;
         let volumes = Arc::new(volumes);
-        let sources = (&*meta, &*volumes);
+        let sources = (&*meta, &*volumes, &*networks);
         let mut node = fingerprint_node(&env, &config, sources, &drivers, identity).await;
         let tasks = TaskSet::new(token);
         let vault = Vault::start(config.vault.clone(), (&env, &deps.api), &state_db, &tasks);
         let (vault, vault_attributes) = vault.await?;
-        add_vault(&mut node, &vault_attributes.borrow());
+        add_attributes(&mut node, &vault_attributes.borrow());
         let (node, registered_node) = watch::channel(Arc::new(node));
         let context = ClientContext {
             env: env.clone(),
@@ -202,6 +210,7 @@ impl Client {
             api: deps.api.clone(),
             nodes: deps.nodes,
             drivers: drivers.clone(),
+            networks: networks.clone(),
             state_db,
             alloc_sync: AllocSync::default(),
             alloc_dir: config.alloc_dir.clone(),
@@ -238,6 +247,7 @@ impl Client {
             config,
             identity,
             drivers,
+            networks,
             meta: meta.clone(),
             volumes: volumes.clone(),
             gossip_transport: deps.gossip_transport,
@@ -292,6 +302,8 @@ impl Client {
         let (allocs, drivers) = (self.allocs.clone(), self.context.drivers.clone());
         let partition = core_partition::run(env.clone(), allocs, drivers, token());
         self.tasks.spawn("core partition", partition);
+        self.tasks
+            .spawn_cancellable("networks", self.context.networks.clone().maintain());
         self.tasks.spawn("eligibility", eligibility.run(token()));
         self.tasks.spawn("node updater", updater.run(token()));
     }
@@ -334,6 +346,7 @@ impl Client {
     /// Ends the client and leaves its tasks running, for the next run of the agent to recover.
     pub async fn detach(&self) {
         self.tasks.shutdown().await;
+        self.context.networks.detach().await;
         for driver in self.context.drivers.values() {
             driver.detach().await;
         }
@@ -361,6 +374,7 @@ impl Client {
 async fn load_allocs(
     state_db: &StateDb,
     drivers: &Drivers,
+    networks: &Networks,
     last_index: Index,
 ) -> Result<Vec<AllocRecord>, StoreError> {
     let (mut records, unreadable) = state_db.allocs().await?;
@@ -368,6 +382,10 @@ async fn load_allocs(
     records.sort_by_key(|r| r.alloc.create_index);
     if last_index > 0 && unreadable == 0 {
         remove_orphans(drivers, &records).await;
+        let running = records.iter().filter(|record| !record.handles().is_empty());
+        networks
+            .remove_orphans(&running.map(|record| record.alloc.id).collect::<Vec<_>>())
+            .await;
     }
     Ok(records)
 }

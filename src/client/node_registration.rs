@@ -1,5 +1,6 @@
 //! Registers the node with the servers, and again whenever its fingerprint changes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use crate::rpc::api::{Api, ApiError, Op};
 
 use super::created_volumes::CreatedVolumes;
 use super::driver::Drivers;
+use super::network::Networks;
 use super::node_identity::NodeIdentity;
 use super::node_meta::NodeMeta;
 use super::state_db::StateDb;
@@ -129,6 +131,7 @@ pub(super) struct NodeUpdater {
     pub(super) drivers: Arc<Drivers>,
     pub(super) meta: Arc<NodeMeta>,
     pub(super) volumes: Arc<CreatedVolumes>,
+    pub(super) networks: Arc<Networks>,
     pub(super) gossip_transport: watch::Receiver<GossipTransport>,
     pub(super) vault: watch::Receiver<VaultAttributes>,
     pub(super) registration: Registration,
@@ -158,10 +161,10 @@ impl NodeUpdater {
 
     /// Takes the fingerprint, and registers the node if it has changed.
     async fn update(&self) {
-        let (env, sources) = (&self.env, (&*self.meta, &*self.volumes));
+        let (env, sources) = (&self.env, (&*self.meta, &*self.volumes, &*self.networks));
         let mut node =
             fingerprint_node(env, &self.config, sources, &self.drivers, self.identity).await;
-        add_vault(&mut node, &self.vault.borrow());
+        add_attributes(&mut node, &self.vault.borrow());
         if let Some(transport) = self.gossip_transport.borrow().attribute() {
             node.attributes.insert(
                 GOSSIP_TRANSPORT_ATTRIBUTE.to_string(),
@@ -180,7 +183,7 @@ impl NodeUpdater {
 }
 
 /// Adds attributes, which may decide where jobs are placed.
-pub(super) fn add_vault(node: &mut Node, attributes: &VaultAttributes) {
+pub(super) fn add_attributes(node: &mut Node, attributes: &BTreeMap<String, String>) {
     if !attributes.is_empty() {
         node.attributes.extend(attributes.clone());
         node.computed_class = fingerprint::computed_class(node);
@@ -218,7 +221,7 @@ pub(super) async fn disk_total_mb(
 pub(super) async fn fingerprint_node(
     env: &Env,
     config: &Config,
-    (meta, volumes): (&NodeMeta, &CreatedVolumes),
+    (meta, volumes, networks): (&NodeMeta, &CreatedVolumes, &Networks),
     drivers: &Drivers,
     identity: Identity,
 ) -> Node {
@@ -236,6 +239,7 @@ pub(super) async fn fingerprint_node(
         &fingerprints.into_iter().collect(),
         Timestamp(env.clock.wall()),
     );
+    add_attributes(&mut node, &networks.attributes().await);
     node.created_volumes = created;
     node
 }

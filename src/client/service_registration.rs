@@ -128,7 +128,7 @@ pub fn check_targets(
                 position,
                 group: alloc.group.clone(),
                 task,
-                address: match inner_address(alloc, addresses, label) {
+                address: match inner_address(alloc, addresses, label, check.address_mode) {
                     Some(address) if check.is_inside() => Ok(address),
                     Some(_) | None => address_of(alloc, addresses, service, label),
                 },
@@ -163,14 +163,13 @@ fn address_of(
         |p: &&AllocatedPort| p.label == label && (p.task.is_none() || p.task == service.task);
     let port = alloc.resources.ports.iter().find(owned);
     let number = label.parse::<u16>().ok();
-    let is_inside = matches!(
-        service.address_mode,
-        AddressMode::Alloc | AddressMode::Driver
-    );
-    if let Some(network) = addresses.network.as_ref().filter(|_| is_inside)
+    if let Some(network) = addresses
+        .network
+        .as_ref()
+        .filter(|_| service.address_mode.is_inside())
         && let Some(value) = port.map(AllocatedPort::inside).or(number)
     {
-        return Ok((network.address.clone(), value));
+        return Ok((address_in(network, service.address_mode), value));
     }
     let (ip, value) = match (port, number) {
         (Some(p), _) if service.address_mode == AddressMode::Alloc => {
@@ -198,12 +197,21 @@ fn inner_address(
     alloc: &Allocation,
     addresses: &Addresses<'_>,
     label: &str,
+    mode: AddressMode,
 ) -> Option<(String, u16)> {
     let network = addresses.network.as_ref()?;
     let mut ports = alloc.resources.ports.iter();
     let port = ports.find(|port| port.label == label && port.task.is_none());
     let port = port.map(AllocatedPort::inside);
-    Some((network.address.clone(), port.or(label.parse().ok())?))
+    Some((address_in(network, mode), port.or(label.parse().ok())?))
+}
+
+/// The address of the tasks in their network: that for IPv6 if it is asked for and exists.
+fn address_in(network: &SharedNetwork, mode: AddressMode) -> String {
+    match mode {
+        AddressMode::AllocIpv6 if !network.address_ipv6.is_empty() => network.address_ipv6.clone(),
+        _ => network.address.clone(),
+    }
 }
 
 /// The port of the host that leads to port `number` inside of the container, if the service means

@@ -12,6 +12,7 @@ use crate::model::cores;
 use crate::model::job::{Task, TaskGroup};
 use crate::model::reference::{is_name, quoted_key, variable_name};
 use crate::model::resources::AllocatedPort;
+use crate::model::resources::NetworkStatus;
 use crate::model::{Allocation, ConfigValue, Node, connect};
 
 /// The paths of a task's directories, as the task sees them.
@@ -78,6 +79,10 @@ impl TaskEnv {
             let label = variable_name(&port.label);
             let address = join_host_port(&network.address, port.inside());
             own.insert(format!("NOMAD_ALLOC_IP_{label}"), network.address.clone());
+            own.insert(
+                format!("NOMAD_ALLOC_INTERFACE_{label}"),
+                NetworkStatus::INTERFACE.to_string(),
+            );
             own.insert(format!("NOMAD_ALLOC_ADDR_{label}"), address);
         }
         for value in self.vars.values_mut() {

@@ -29,6 +29,7 @@ use super::artifact::ArtifactOptions;
 use super::driver::{
     Driver, DriverError, DriverEvent, EventSink, KnownNetwork, TaskDirs, TaskHandle,
 };
+use super::network::Networks;
 use super::state_db::{StateDb, TaskRecord};
 use super::task_state::{Effect, Input, TaskExit, TaskStateMachine};
 use super::task_templates::{TaskReads, TaskTemplates};
@@ -90,8 +91,7 @@ pub struct TaskRunner {
     pub values: TaskReads,
     pub api_socket: Arc<ApiSocket>,
     pub network: KnownNetwork,
-    /// The driver that makes the networks of groups; `None` if this node does not have it.
-    pub network_driver: Option<Arc<dyn Driver>>,
+    pub networks: Arc<Networks>,
     /// Replies that are due when the current process has ended.
     pub restart_replies: Vec<oneshot::Sender<Result<(), String>>>,
 }
@@ -382,7 +382,7 @@ impl TaskRunner {
             values: self.values.clone(),
             api_socket: self.api_socket.clone(),
             network: self.network.clone(),
-            network_driver: self.network_driver.clone(),
+            networks: self.networks.clone(),
         }
     }
 

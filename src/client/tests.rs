@@ -272,6 +272,7 @@ impl TestNode {
             },
             gossip_transport: self.gossip_transport.subscribe(),
             task_sockets: crate::rpc::task_sockets().0,
+            host_networks: None,
         };
         let client = Client::start(config(), dependencies, token.clone()).await;
         (client.unwrap(), token)
@@ -362,6 +363,7 @@ fn alloc(n: u128, kind: &str, options: serde_json::Value) -> Allocation {
         modify_time: Timestamp(1),
         preempted: Vec::new(),
         preempted_by: None,
+        network: None,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Addresses as text, and ranges of them.
 
-use std::fmt::Display;
-use std::net::{IpAddr, Ipv6Addr};
+use std::fmt::{self, Display};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 /// `host:port`, with an IPv6 address in brackets.
@@ -40,8 +40,42 @@ pub struct IpRange {
 }
 
 impl IpRange {
+    /// The length of the prefix.
+    pub fn length(&self) -> u32 {
+        self.length
+    }
+
+    pub fn is_ipv4(&self) -> bool {
+        self.base.is_ipv4()
+    }
+
+    /// The address at this position, if the range has that many.
+    pub fn nth(&self, position: u32) -> Option<IpAddr> {
+        let ip = match self.base {
+            IpAddr::V4(base) => {
+                let host = u32::MAX.checked_shr(self.length).unwrap_or(0);
+                Ipv4Addr::from_bits((base.to_bits() & !host).checked_add(position)?).into()
+            }
+            IpAddr::V6(base) => {
+                let host = u128::MAX.checked_shr(self.length).unwrap_or(0);
+                Ipv6Addr::from_bits((base.to_bits() & !host).checked_add(position.into())?).into()
+            }
+        };
+        self.contains(ip).then_some(ip)
+    }
+
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.contains(other.base) || other.contains(self.base)
+    }
+
     pub fn contains(&self, ip: IpAddr) -> bool {
         in_network(ip.to_canonical(), self.base, self.length)
+    }
+}
+
+impl Display for IpRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.nth(0).unwrap_or(self.base), self.length)
     }
 }
 

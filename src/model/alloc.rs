@@ -11,6 +11,7 @@ use super::job::{Job, JobType, TaskGroup};
 use super::level::Since;
 use super::metric::AllocMetric;
 use super::resources::AllocatedResources;
+use super::resources::NetworkStatus;
 use super::small_map::SmallMap;
 use super::task::{TaskPhase, TaskState};
 use super::time::Timestamp;
@@ -63,6 +64,8 @@ pub struct Allocation {
     /// The allocation that this one was evicted for.
     #[serde(with = "Since::<3>")]
     pub preempted_by: Option<AllocId>,
+    #[serde(with = "Since::<4>")]
+    pub network: Option<Box<NetworkStatus>>,
 }
 
 impl Allocation {
@@ -278,4 +281,7 @@ pub struct AllocUpdate {
     pub task_states: SmallMap<String, TaskState>,
     /// Set once the deployment health is decided.
     pub healthy: Option<(bool, Timestamp)>,
+    /// `None` leaves it as it is.
+    #[serde(with = "Since::<4>")]
+    pub network: Option<Box<NetworkStatus>>,
 }

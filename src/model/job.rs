@@ -14,7 +14,7 @@ use super::ids::{JobId, JobKey, Namespace};
 use super::level::{Since, UnitSince};
 use super::parameterized::{Dispatch, Parameterized};
 use super::periodic::Periodic;
-use super::resources::{Network, NetworkMode, Resources};
+use super::resources::{Network, Resources};
 use super::scaling::ScalingPolicy;
 use super::secret::Secret;
 use super::service::Service;
@@ -252,7 +252,7 @@ impl DiskData {
     }
 }
 
-/// The driver whose containers keep the networks that tasks share.
+/// The driver whose containers keep the networks that tasks share, on nodes that have it.
 pub const NETWORK_DRIVER: &str = "docker";
 
 impl TaskGroup {
@@ -261,16 +261,16 @@ impl TaskGroup {
         self.tasks.iter().find(|t| t.name == name)
     }
 
-    /// Whether the tasks share a network of their own.
-    pub fn shares_network(&self) -> bool {
-        let mut networks = self.networks.iter();
-        networks.any(|network| network.mode == NetworkMode::Bridge)
+    /// The network of their own that the tasks share.
+    pub fn shared_network(&self) -> Option<&Network> {
+        self.networks
+            .iter()
+            .find(|network| network.mode.is_shared())
     }
 
     /// The drivers that a node needs to run the group.
     pub fn drivers(&self) -> impl Iterator<Item = &str> {
-        let of_tasks = self.tasks.iter().map(|task| task.driver.as_str());
-        of_tasks.chain(self.shares_network().then_some(NETWORK_DRIVER))
+        self.tasks.iter().map(|task| task.driver.as_str())
     }
 
     /// Every service of the group and of its tasks.

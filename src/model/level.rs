@@ -77,9 +77,10 @@ impl Level {
     pub const HAS_SERVICE_HEALTH: Self = Self(3);
     /// The level since which scaling events are recorded.
     pub const SCALING_EVENTS: Self = Self(3);
-    /// The newest level that this program knows: jobs and nodes have host volumes, and there are
-    /// variables.
-    pub const NEWEST: Self = Self(3);
+    /// Allocations have the addresses of their own network.
+    pub const NETWORK_STATUS: Self = Self(4);
+    /// The newest level that this program knows: groups can be in CNI networks.
+    pub const NEWEST: Self = Self(4);
 
     /// The level with this number, if this program knows it.
     pub fn new(number: u16) -> Result<Self, UnknownLevel> {

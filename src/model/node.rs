@@ -21,6 +21,10 @@ pub const NODE_EVENTS_MAX: usize = 10;
 
 /// The node attribute that holds the [`GossipTransport`] where it is not UDP.
 pub const GOSSIP_TRANSPORT_ATTRIBUTE: &str = "unique.network.gossip";
+/// The attribute of nodes whose agent can set up bridges and packet filters by itself.
+pub const NFTABLES_ATTRIBUTE: &str = "tumen.network.nftables";
+/// With the name of a CNI network behind it, the attribute of nodes that have this network.
+pub const CNI_ATTRIBUTE: &str = "tumen.network.cni.";
 
 /// The node attribute that is set if the http port of its agent speaks TLS.
 pub const HTTPS_ATTRIBUTE: &str = "unique.advertise.https";

@@ -1,5 +1,7 @@
 //! Resources: what tasks request, what allocations hold, and what is in use on a node.
 
+use std::collections::BTreeMap;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
@@ -42,6 +44,41 @@ pub struct Network {
     /// The name of the machine that the tasks see in a network of their own; empty: any.
     #[serde(with = "Since::<3>")]
     pub hostname: String,
+    /// For the mode [`NetworkMode::Cni`].
+    #[serde(with = "Since::<4>")]
+    pub cni: Option<CniRequest>,
+}
+
+impl Network {
+    /// The mode as in job files; empty for the default.
+    pub fn mode_name(&self) -> String {
+        match (self.mode, &self.cni) {
+            (_, Some(cni)) => format!("cni/{}", cni.name),
+            (NetworkMode::Host, None) => String::new(),
+            (mode, None) => mode.as_str().to_string(),
+        }
+    }
+}
+
+/// A network that CNI plugins set up.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct CniRequest {
+    /// The name in a configuration file of the node.
+    pub name: String,
+    /// For the plugins, in `CNI_ARGS`.
+    pub args: BTreeMap<String, String>,
+}
+
+/// The addresses of an allocation in a network of its own. Each may be empty.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkStatus {
+    pub address: String,
+    pub address_ipv6: String,
+}
+
+impl NetworkStatus {
+    /// The interface that has them.
+    pub const INTERFACE: &str = "eth0";
 }
 
 /// The network that a group's tasks are in.
@@ -55,15 +92,35 @@ pub enum NetworkMode {
     /// A network that the group's tasks share with each other. Its ports are published on the node.
     #[serde(with = "UnitSince::<3>")]
     Bridge,
+    /// The same, set up by CNI plugins.
+    #[serde(with = "UnitSince::<4>")]
+    Cni,
 }
 
 impl NetworkMode {
+    /// The mode with this name in job files.
+    pub fn parse(name: &str) -> Option<Self> {
+        match name {
+            "" | "host" => Some(Self::Host),
+            "none" => Some(Self::None),
+            "bridge" => Some(Self::Bridge),
+            "cni/" => None,
+            _ => name.starts_with("cni/").then_some(Self::Cni),
+        }
+    }
+
+    /// Whether the tasks share a network of their own.
+    pub fn is_shared(self) -> bool {
+        matches!(self, Self::Bridge | Self::Cni)
+    }
+
     /// The name in job files.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Host => "host",
             Self::None => "none",
             Self::Bridge => "bridge",
+            Self::Cni => "cni",
         }
     }
 }
@@ -74,6 +131,21 @@ pub struct Dns {
     pub servers: Vec<String>,
     pub searches: Vec<String>,
     pub options: Vec<String>,
+}
+
+impl Dns {
+    /// The content of `/etc/resolv.conf`.
+    pub fn resolv_conf(&self) -> String {
+        let servers = self
+            .servers
+            .iter()
+            .map(|server| format!("nameserver {server}\n"));
+        let lists = [("search", &self.searches), ("options", &self.options)].into_iter();
+        let lists = lists.filter(|(_, values)| !values.is_empty());
+        servers
+            .chain(lists.map(|(name, values)| format!("{name} {}\n", values.join(" "))))
+            .collect()
+    }
 }
 
 /// One requested port.

@@ -73,6 +73,8 @@ pub enum AddressMode {
     Host,
     Driver,
     Alloc,
+    #[serde(with = "UnitSince::<4>")]
+    AllocIpv6,
 }
 
 impl AddressMode {
@@ -83,7 +85,13 @@ impl AddressMode {
             Self::Host => "host",
             Self::Driver => "driver",
             Self::Alloc => "alloc",
+            Self::AllocIpv6 => "alloc_ipv6",
         }
+    }
+
+    /// Whether it means the task itself, if its group has a network of its own.
+    pub fn is_inside(self) -> bool {
+        matches!(self, Self::Driver | Self::Alloc | Self::AllocIpv6)
     }
 }
 
@@ -139,8 +147,7 @@ pub struct Check {
 impl Check {
     /// Whether the agent connects to the task itself, if its group has a network of its own.
     pub fn is_inside(&self) -> bool {
-        let inner = [AddressMode::Alloc, AddressMode::Driver];
-        self.expose || inner.contains(&self.address_mode)
+        self.expose || self.address_mode.is_inside()
     }
 }
 

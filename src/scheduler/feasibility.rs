@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use super::constraints::{ConstraintChecker, is_unique, resolve};
 use super::devices::DeviceRequests;
-use crate::model::resources::{NetworkMode, PortRequest};
+use crate::model::job::NETWORK_DRIVER;
+use crate::model::node::{CNI_ATTRIBUTE, NFTABLES_ATTRIBUTE};
+use crate::model::resources::{Network, NetworkMode, PortRequest};
 use crate::model::volume::{VolumeClaim, VolumeRequest};
 use crate::model::{
     AllocMetric, Allocation, ClusterView, Constraint, Job, Namespace, Node, Operand, TaskGroup,
@@ -86,6 +88,7 @@ pub(super) struct FeasibilityChecks<'a> {
     constraints: Vec<&'a Constraint>,
     drivers: BTreeSet<&'a str>,
     needs_network: bool,
+    shared_network: Option<&'a Network>,
     /// The ports on host networks.
     host_networks: Vec<&'a PortRequest>,
     volumes: &'a [VolumeRequest],
@@ -109,6 +112,7 @@ impl<'a> FeasibilityChecks<'a> {
             constraints: Vec::new(),
             drivers: group.drivers().collect(),
             needs_network: needs_network(group),
+            shared_network: group.shared_network(),
             host_networks: ports(group)
                 .filter(|p| !p.host_network.is_empty())
                 .collect(),
@@ -153,6 +157,9 @@ impl<'a> FeasibilityChecks<'a> {
         });
         let missing = self.drivers.iter().filter(|d| !has_driver(node, d));
         let no_network = self.needs_network && node.host_ip.is_empty();
+        let no_mode = self
+            .shared_network
+            .filter(|network| !has_mode(node, network));
         let networks = self.host_networks.iter();
         let no_host_network =
             networks.filter(|p| !node.host_networks.contains_key(&p.host_network));
@@ -164,6 +171,7 @@ impl<'a> FeasibilityChecks<'a> {
             .map(|c| CheckFailure::Constraint(c))
             .chain(missing.map(|d| CheckFailure::Driver(d)))
             .chain(no_network.then_some(CheckFailure::Network))
+            .chain(no_mode.map(CheckFailure::NetworkMode))
             .chain(no_host_network.map(|p| CheckFailure::HostNetwork(p)))
             .chain(no_volume.map(CheckFailure::Volume))
             .chain(devices.is_none().then_some(CheckFailure::Devices))
@@ -176,6 +184,7 @@ pub(super) enum CheckFailure<'a> {
     Constraint(&'a Constraint),
     Driver(&'a str),
     Network,
+    NetworkMode(&'a Network),
     HostNetwork(&'a PortRequest),
     Volume(&'a VolumeRequest),
     Devices,
@@ -186,7 +195,7 @@ impl fmt::Display for CheckFailure<'_> {
         match self {
             Self::Constraint(constraint) => f.write_str(&constraint_text(constraint)),
             Self::Driver(_) => f.write_str("missing drivers"),
-            Self::Network => f.write_str("missing network"),
+            Self::Network | Self::NetworkMode(_) => f.write_str("missing network"),
             Self::HostNetwork(port) => {
                 let (network, label) = (&port.host_network, &port.label);
                 write!(f, "missing host network {network:?} for port {label:?}")
@@ -252,6 +261,18 @@ pub(super) fn has_own_volumes(
         offered.is_some_and(|volume| wanted.is_satisfied_by(volume))
             && claims.all(|claim| claim.is_on(node))
     })
+}
+
+/// Whether a node can set up a network that tasks share.
+fn has_mode(node: &Node, network: &Network) -> bool {
+    match &network.cni {
+        Some(cni) => node
+            .attributes
+            .contains_key(&format!("{CNI_ATTRIBUTE}{}", cni.name)),
+        None => {
+            has_driver(node, NETWORK_DRIVER) || node.attributes.contains_key(NFTABLES_ATTRIBUTE)
+        }
+    }
 }
 
 fn has_driver(node: &Node, driver: &str) -> bool {

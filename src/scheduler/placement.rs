@@ -454,6 +454,7 @@ impl<'a> PlanBuilder<'a> {
             modify_time: self.now,
             preempted: Vec::new(),
             preempted_by: None,
+            network: None,
         }
     }
 }

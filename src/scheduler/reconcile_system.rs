@@ -224,6 +224,9 @@ impl SystemReconciler<'_> {
                     running.is_some_and(|g| g.drivers().any(|used| used == driver))
                 }
                 CheckFailure::Volume(volume) => running.is_some_and(|g| g.volumes.contains(volume)),
+                CheckFailure::NetworkMode(wanted) => running
+                    .and_then(|g| g.shared_network())
+                    .is_some_and(|used| used.mode_name() == wanted.mode_name()),
                 CheckFailure::Network | CheckFailure::HostNetwork(_) => true,
                 CheckFailure::Devices => {
                     let tasks = running.into_iter().flat_map(|g| &g.tasks);

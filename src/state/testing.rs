@@ -261,6 +261,7 @@ pub(crate) fn alloc(n: u128, job: &Arc<Job>, node: &Node, eval: EvalId) -> Alloc
         modify_time: Timestamp(1),
         preempted: Vec::new(),
         preempted_by: None,
+        network: None,
     }
 }
 

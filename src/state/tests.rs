@@ -60,6 +60,7 @@ fn update(n: u128, status: AllocClientStatus) -> Change {
             client_description: String::new(),
             task_states: SmallMap::new(),
             healthy: None,
+            network: None,
         }],
         evals: Vec::new(),
     }
@@ -732,6 +733,7 @@ fn an_outdated_update_changes_nothing() {
             client_description: String::new(),
             task_states: SmallMap::from_iter([("t".to_owned(), task)]),
             healthy: None,
+            network: None,
         }];
         Change::UpdateAllocs {
             updates,

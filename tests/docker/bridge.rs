@@ -70,6 +70,30 @@ fn tasks_of_a_group_share_a_network() {
     assert_eq!(agent.containers(), Vec::<String>::new());
 }
 
+#[test]
+fn a_service_can_have_an_ipv6_address() {
+    if !engine() {
+        return;
+    }
+    let prefix = format!("fd74:{:x}:", free_ports::<1>()[0]);
+    let agent = Agent::configured(
+        &format!("bridge_network_subnet_ipv6 = \"{prefix}:/80\""),
+        "",
+    );
+    let job = example("bridge.nomad.hcl")
+        .replace("image = ", "args = [\"--bind\", \"*\", \"::*\"]\nimage = ");
+    agent.submit(&job.replace(
+        "  provider = ",
+        "  address_mode = \"alloc_ipv6\"\n  provider = ",
+    ));
+    eventually("the service answers", || {
+        let found = agent.api("/v1/service/counter");
+        let address = found[0]["Address"].as_str()?;
+        assert!(address.starts_with(&prefix), "{address}");
+        TcpStream::connect((address, 6379)).ok()
+    });
+}
+
 /// An engine that restarts stops all containers.
 #[test]
 fn a_network_that_has_ended_starts_again_with_a_task() {
@@ -189,6 +213,28 @@ job "asker" {{
     eventually("the container has reached the service", || {
         let out = agent.stdout_files(&asker, "container");
         out.contains("+PONG").then_some(())
+    });
+
+    // A container without a bridge network asks the agent if its job has such a name.
+    agent.submit(&format!(
+        r#"
+job "plain" {{
+  task "plain" {{
+    driver = "docker"
+    config {{
+      image = "local/busybox:1"
+      args  = ["sh", "-c", "{look_up}"]
+    }}
+  }}
+}}
+"#
+    ));
+    let plain = agent.running("plain");
+    eventually("the other container has reached the service", || {
+        agent
+            .stdout_files(&plain, "plain")
+            .contains("+PONG")
+            .then_some(())
     });
 
     // The next agent answers, too.

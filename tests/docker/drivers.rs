@@ -201,7 +201,16 @@ fn a_container_of_podman_runs() {
         "}}\n}}\nplugin \"nomad-driver-podman\" {{\n  config {{\n    socket_path = \"unix://{socket}\""
     );
     let agent = Agent::with_plugin(&plugin);
-    agent.job(&example("podman.nomad.hcl"));
+    let job = example("podman.nomad.hcl");
+    serves_files(&agent, &job);
+    let bridged = job
+        .replace("network_mode = \"host\"", "")
+        .replace("network {", "network {\nmode = \"bridge\"");
+    serves_files(&agent, &bridged);
+}
+
+fn serves_files(agent: &Agent, job: &str) {
+    agent.job(job);
     let alloc = agent.running("files");
     let seen = agent.ok(&[
         "alloc",
@@ -218,9 +227,6 @@ fn a_container_of_podman_runs() {
         service[0]["Address"].as_str().unwrap(),
         service[0]["Port"]
     );
-    std::net::TcpStream::connect(address).unwrap();
-    agent.ok(&["job", "stop", "files"]);
-    agent.alloc("files", "it is stopped", |a| {
-        a["ClientStatus"] == "complete"
-    });
+    assert!(succeeds("curl", &["-sf", &format!("http://{address}/x")]));
+    agent.end("files");
 }

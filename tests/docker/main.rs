@@ -20,6 +20,7 @@ mod jobs;
 mod launches;
 mod machine;
 mod machines;
+mod networks;
 mod operations;
 #[path = "../common/ports.rs"]
 mod ports;

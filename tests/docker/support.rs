@@ -111,7 +111,7 @@ impl Agent {
             let ran = self.run(&["operator", "api", "/v1/nodes"]);
             let nodes: Value = serde_json::from_slice(&ran.stdout).ok()?;
             let ready =
-                nodes[0]["Status"] == "ready" && nodes[0]["Drivers"]["docker"]["Healthy"] == true;
+                nodes[0]["Status"] == "ready" && nodes[0]["Drivers"]["docker"]["Healthy"] != false;
             ready.then(|| nodes[0]["ID"].as_str().unwrap().to_string())
         });
     }
@@ -271,6 +271,9 @@ impl Drop for Agent {
         if let Some(mut process) = self.process.take() {
             process.kill().ok();
             process.wait().ok();
+        }
+        if std::thread::panicking() {
+            eprintln!("{}", self.log());
         }
         for id in self.containers() {
             Command::new("docker").args(["rm", "-f", &id]).output().ok();

@@ -209,6 +209,7 @@ fn alloc(job: &Arc<Job>) -> Allocation {
         modify_time: Timestamp(1_795_373_514_079_373_156),
         preempted: Vec::new(),
         preempted_by: None,
+        network: None,
     }
 }
 

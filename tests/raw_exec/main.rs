@@ -110,6 +110,7 @@ impl Fixture {
             gpus: Vec::new(),
             cores: Default::default(),
             has_secrets_mount: false,
+            uses_cluster_names: false,
         }
     }
 

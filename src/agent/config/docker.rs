@@ -63,6 +63,7 @@ impl ConfigReader<'_> {
                 config: self.texts(&key("logging.config")),
             },
             oom_score_adj: self.int(&key("oom_score_adj"), default.oom_score_adj),
+            bridge_subnet_ipv6: None,
         }
     }
 

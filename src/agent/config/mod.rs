@@ -20,6 +20,7 @@ mod json;
 mod keys;
 mod logging;
 mod names;
+mod networks;
 mod podman;
 mod scheduler;
 pub mod schema;
@@ -43,6 +44,7 @@ use crate::agent::log_file::LogFileConfig;
 use crate::client::artifact::ArtifactOptions;
 use crate::client::driver::docker::DockerOptions;
 use crate::client::driver::exec::ExecOptions;
+use crate::client::network::NetworkOptions;
 use crate::client::{TemplateConfig, VaultConfig};
 use crate::gossip::Key;
 use crate::http;
@@ -209,6 +211,7 @@ pub struct ServerConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientConfig {
     pub ingress: IngressConfig,
+    pub networks: NetworkOptions,
     pub state_dir: Option<PathBuf>,
     pub alloc_dir: Option<PathBuf>,
     pub node_class: String,

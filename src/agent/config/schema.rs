@@ -30,7 +30,6 @@ const NO_CONSUL: KeySupport = Warned(
 );
 const NO_VAULT_TOKEN: KeySupport = Warned("tasks log in to Vault with their own identities");
 const NO_SUCH_OPTION: KeySupport = Warned("there is no such option");
-const NO_BRIDGE: KeySupport = NoEffect("a bridge network is that of the container engine");
 const ENTERPRISE: KeySupport = Warned("it is a Nomad Enterprise feature");
 /// Nomad's default of keys that can only turn such a feature on.
 const OFF: &[&str] = &["false"];

@@ -459,6 +459,7 @@ impl ConfigReader<'_> {
         let holder = machine.interfaces.iter().find(holds);
         ClientConfig {
             ingress: self.ingress(bound),
+            networks: self.networks(),
             state_dir: self.path("client.state_dir", "client.state_dir"),
             alloc_dir: self.path("client.alloc_dir", "client.alloc_dir"),
             node_class: self.text("client.node_class").unwrap_or_default(),

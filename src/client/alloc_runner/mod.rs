@@ -38,6 +38,7 @@ use super::checks::CheckSet;
 use super::driver::{Drivers, KnownNetwork, TaskHandle};
 use super::health::HealthTracker;
 use super::health_changes::HealthChanges;
+use super::network::Networks;
 use super::state_db::{AllocRecord, StateDb};
 use super::task_runner::{TaskCommand, TaskReport};
 use super::task_state::Input;
@@ -57,6 +58,7 @@ pub struct ClientContext {
     /// The clients of other agents.
     pub nodes: Arc<dyn Nodes>,
     pub drivers: Arc<Drivers>,
+    pub networks: Arc<Networks>,
     pub state_db: StateDb,
     pub alloc_sync: AllocSync,
     pub alloc_dir: std::path::PathBuf,

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use crate::client::lifecycle::TaskCoordinator;
 use crate::env::timeout;
-use crate::model::job::NETWORK_DRIVER;
 use crate::model::{AllocClientStatus, AllocUpdate, SmallMap, TaskPhase, TaskState};
 
 use super::{AllocRunner, AllocState};
@@ -62,11 +61,10 @@ impl AllocRunner {
     /// Removes the network that the tasks have shared, if they did.
     async fn remove_network(&mut self) {
         let alloc = &self.record.alloc;
-        let driver = self.context.drivers.get(NETWORK_DRIVER);
-        let Some(driver) = driver.filter(|_| self.group().shares_network()) else {
+        if self.group().shared_network().is_none() {
             return;
-        };
-        let removal = driver.remove_shared_network(alloc.id);
+        }
+        let removal = self.context.networks.remove(alloc.id);
         let removed = timeout(&*self.context.env.clock, NETWORK_REMOVAL_MAX, removal).await;
         // What is left is removed when the agent starts again.
         match removed {
@@ -100,6 +98,11 @@ impl AllocRunner {
             client_description: self.describe(status),
             task_states: states.clone(),
             healthy: self.record.healthy,
+            network: self
+                .network
+                .lock()
+                .as_ref()
+                .map(|network| Box::new(network.status())),
         }
     }
 

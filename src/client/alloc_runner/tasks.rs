@@ -15,7 +15,7 @@ use crate::client::task_state::{Input, TaskStateMachine};
 use crate::client::task_templates::{Renderer, TaskReads, TaskTemplates};
 use crate::model::access::TaskCaller;
 use crate::model::connect::PROXY_DRIVER;
-use crate::model::job::{JobType, NETWORK_DRIVER, Task};
+use crate::model::job::{JobType, Task};
 use crate::model::operation::NodeCredentials;
 use crate::model::{TaskEvent, TaskPhase};
 
@@ -149,7 +149,7 @@ impl AllocRunner {
             values,
             api_socket: Arc::new(ApiSocket::new(context.task_sockets.clone())),
             network: self.network.clone(),
-            network_driver: context.drivers.get(NETWORK_DRIVER).cloned(),
+            networks: context.networks.clone(),
             restart_replies: Vec::new(),
         };
         let title = format!("task {name} of {}", self.record.alloc.id.short());

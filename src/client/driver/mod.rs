@@ -266,6 +266,7 @@ pub(crate) mod testing {
             dns: None,
             no_network: false,
             shared_network: None,
+            uses_cluster_names: false,
             dirs: TaskDirs::under(root, "web"),
             user: String::new(),
             kill_signal: String::new(),

@@ -37,6 +37,8 @@ pub struct TaskSpec {
     pub no_network: bool,
     /// The network of the group that the task joins.
     pub shared_network: Option<SharedNetwork>,
+    /// Whether it is given names such as `db.service.consul`.
+    pub uses_cluster_names: bool,
     pub dirs: TaskDirs,
     /// Empty: the user of the image or of the agent.
     pub user: String,

@@ -11,9 +11,10 @@ use super::api_socket::ApiSocket;
 use super::payload::write_payload;
 use crate::client::artifact::{ArtifactDownloads, ArtifactOptions};
 use crate::client::driver::{
-    Driver, EventSink, KnownNetwork, NetworkSpec, StartError, TaskDirs, TaskResources, TaskSpec,
-    TaskVolume, granted_cores, granted_gpus, task_ports,
+    Driver, EventSink, KnownNetwork, StartError, TaskDirs, TaskResources, TaskSpec, TaskVolume,
+    granted_cores, granted_gpus, task_ports,
 };
+use crate::client::network::{Networks, resolver};
 use crate::client::task_env::{TaskEnv, TaskPaths};
 use crate::client::task_templates::{
     SecretSource, SecretValues, TaskReads, TaskTemplates, TaskValues, Variables,
@@ -41,7 +42,7 @@ pub(super) struct TaskSetup {
     pub(super) values: TaskReads,
     pub(super) api_socket: Arc<ApiSocket>,
     pub(super) network: KnownNetwork,
-    pub(super) network_driver: Option<Arc<dyn Driver>>,
+    pub(super) networks: Arc<Networks>,
 }
 
 /// What the steps before the start have found out.
@@ -98,15 +99,8 @@ impl TaskSetup {
 
     /// Creates or finds the network that the group's tasks share, if they do.
     pub(super) async fn join_network(&self) -> Result<(), StartError> {
-        let Some(wanted) = NetworkSpec::of(&self.alloc) else {
-            return Ok(());
-        };
-        let driver = self.network_driver.as_ref().ok_or_else(|| {
-            let text = "the network of the group needs the driver docker, which this node lacks";
-            StartError::fatal(text)
-        })?;
-        let joined = driver.shared_network(&wanted).await?;
-        *self.network.lock() = Some(joined);
+        let joined = self.networks.join(&self.alloc, &self.node).await?;
+        *self.network.lock() = joined;
         Ok(())
     }
 
@@ -266,6 +260,7 @@ impl TaskSetup {
             group: self.alloc.group.clone(),
             task: self.task.name.clone(),
             user: env.interpolate(&self.task.user),
+            uses_cluster_names: resolver::is_needed(&self.task, &env.vars, &plain),
             env: env.vars,
             config,
             resources: TaskResources::granted(&self.alloc, &self.task),

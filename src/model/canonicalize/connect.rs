@@ -106,7 +106,7 @@ impl Proxy<'_> {
             return None;
         }
         let network = group.networks.iter_mut().flatten().next();
-        let network = network.filter(|network| network.mode.as_deref() == Some("bridge"));
+        let network = network.filter(|network| network.is_shared());
         if network.is_none() {
             self.error(format!(
                 "the proxy of service {name:?} needs a network block with mode = \"bridge\" in the \

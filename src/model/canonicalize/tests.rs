@@ -272,7 +272,6 @@ fn containers_and_processes_share_a_network() {
 #[test]
 fn unsupported_features_are_errors_that_name_them() {
     for (capture, wanted) in [
-        ("017-network.json", "network mode \"cni/mynet\""),
         ("018-volumes.json", "the type \"csi\" of volume \"csi\""),
         ("021-resources.json", "devices of a numa block"),
         ("025-connect.json", "connect.native"),

@@ -43,9 +43,9 @@ fn group(group: &GroupDraft, diag: &mut Diagnostics) {
     }
     let mut shares_network = false;
     for inner in group.networks.iter().flatten() {
-        let is_bridge = inner.mode.as_deref() == Some("bridge");
-        network(inner, is_bridge, at, diag);
-        shares_network |= is_bridge;
+        let is_shared = inner.is_shared();
+        network(inner, is_shared, at, diag);
+        shares_network |= is_shared;
     }
     for inner in group.services.iter().flatten() {
         service(inner, shares_network, at, diag);
@@ -55,25 +55,15 @@ fn group(group: &GroupDraft, diag: &mut Diagnostics) {
     }
     for inner in group.tasks.iter().flatten() {
         task(inner, shares_network, at, diag);
-        let driver = inner.driver.as_deref().unwrap_or("");
-        diag.unsupported(
-            at.task(inner.name.as_deref().unwrap_or("")),
-            shares_network
-                && !matches!(
-                    driver,
-                    "docker" | "exec" | "java" | "raw_exec" | PROXY_DRIVER | ""
-                ),
-            &format!("the driver {driver:?} in a network of mode \"bridge\""),
-        );
     }
 }
 
-/// `is_bridge`: it is the group's, with the mode `bridge`.
-fn network(network: &NetworkDraft, is_bridge: bool, at: ScopeRef<'_>, diag: &mut Diagnostics) {
+/// `is_shared`: it is the group's, and its tasks share it.
+fn network(network: &NetworkDraft, is_shared: bool, at: ScopeRef<'_>, diag: &mut Diagnostics) {
     let mode = network.mode.as_deref().unwrap_or("");
-    let known = is_bridge || matches!(mode, "" | "host" | "none");
+    let known = is_shared || matches!(mode, "" | "host" | "none");
     diag.unsupported(at, !known, &format!("network mode {mode:?}"));
-    if has(&network.hostname) && !is_bridge {
+    if has(&network.hostname) && !is_shared {
         diag.warn(
             at,
             "the hostname of a network has no effect without mode = \"bridge\"",
@@ -81,7 +71,6 @@ fn network(network: &NetworkDraft, is_bridge: bool, at: ScopeRef<'_>, diag: &mut
     }
     diag.unsupported(at, has(&network.device), "a network device");
     diag.unsupported(at, has(&network.cidr), "a network cidr");
-    diag.unsupported(at, network.cni.is_some(), "a cni block");
 }
 
 /// `shares_network`: the tasks of its group have a network of their own.
@@ -139,7 +128,7 @@ fn check(
     let mode = check.address_mode.as_deref().unwrap_or("");
     match mode {
         "" | "host" => {}
-        "alloc" | "driver" if shares_network => {}
+        "alloc" | "alloc_ipv6" | "driver" if shares_network => {}
         "alloc" | "driver" => diag.warn(
             at,
             format!(

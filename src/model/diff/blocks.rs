@@ -14,7 +14,7 @@ use crate::model::job::{
 };
 use crate::model::parameterized::Parameterized;
 use crate::model::periodic::Periodic;
-use crate::model::resources::{Network, NetworkMode, PortRequest};
+use crate::model::resources::{Network, PortRequest};
 use crate::model::scaling::ScalingPolicy;
 use crate::model::secret::Secret;
 use crate::model::service::{AddressMode, CheckRestart};
@@ -362,10 +362,7 @@ fn update(of: &UpdateStrategy) -> Block {
 }
 
 fn network(of: &Network) -> Block {
-    let mode = match of.mode {
-        NetworkMode::Host => "",
-        other => other.as_str(),
-    };
+    let cni = of.cni.as_ref().filter(|cni| !cni.args.is_empty());
     let dns = of.dns.as_ref().map(|dns| {
         Block::new("DNS")
             .with(Block::of_set("Servers", &dns.servers))
@@ -374,7 +371,8 @@ fn network(of: &Network) -> Block {
     });
     Block::new("Network")
         .field("Hostname", &*of.hostname)
-        .field("Mode", mode)
+        .field("Mode", of.mode_name())
+        .with(cni.map(|cni| Block::new("CNIConfig").map("Args", &cni.args)))
         .with(dns)
         .with(of.ports.iter().map(port))
         .by_content()

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::resources::NetworkMode;
 mod connect;
 mod policy;
 mod service;
@@ -228,6 +229,18 @@ pub struct NetworkDraft {
     pub dynamic_ports: Option<Vec<PortDraft>>,
     #[serde(rename = "CNI")]
     pub cni: Option<CniDraft>,
+}
+
+impl NetworkDraft {
+    /// `None`: there is no such mode.
+    pub fn known_mode(&self) -> Option<NetworkMode> {
+        NetworkMode::parse(self.mode.as_deref().unwrap_or_default())
+    }
+
+    /// Whether the tasks of a group with this network share it.
+    pub fn is_shared(&self) -> bool {
+        self.known_mode().is_some_and(NetworkMode::is_shared)
+    }
 }
 
 /// Resolver settings.

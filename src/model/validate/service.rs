@@ -150,7 +150,7 @@ fn one(service: &Service, labels: &BTreeSet<&str>) -> Vec<String> {
     if !service.address.is_empty()
         && matches!(
             service.address_mode,
-            AddressMode::Alloc | AddressMode::Driver
+            AddressMode::Alloc | AddressMode::Driver | AddressMode::AllocIpv6
         )
     {
         out.push(

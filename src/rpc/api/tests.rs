@@ -138,6 +138,7 @@ fn operations() -> Vec<Op> {
                 client_description: "up".into(),
                 task_states: SmallMap::new(),
                 healthy: Some((true, Timestamp(5))),
+                network: None,
             }]
             .into(),
         ),

@@ -3,6 +3,7 @@
 use super::ExplainContext;
 use super::placement::{driver_problem, unready};
 use super::text::{ago, count, number, quoted, sentence, span, step};
+use crate::model::connect::PROXY_DRIVER;
 use crate::model::node::{DrainLimit, GossipTransport};
 use crate::model::why::{Rule, Step, Verdict, Why, WhyKind};
 use crate::model::{AllocClientStatus, Node, NodeStatus};
@@ -191,7 +192,9 @@ fn drivers(node: &Node) -> Vec<String> {
             .get(*d)
             .is_some_and(|i| i.detected && i.healthy)
     };
-    let good: Vec<String> = node.drivers.keys().filter(works).cloned().collect();
+    // Job files do not name the driver of proxies.
+    let named = node.drivers.keys().filter(|name| *name != PROXY_DRIVER);
+    let good: Vec<String> = named.filter(works).cloned().collect();
     let mut reasons = Vec::new();
     if !good.is_empty() {
         reasons.push(format!("Drivers that work: {}.", good.join(", ")));

@@ -273,6 +273,16 @@ fn check_failure(node: &Node, failure: CheckFailure<'_>) -> Failure {
         CheckFailure::Network => {
             Failure::new(Rule::Network, "the node has no address to publish ports on")
         }
+        CheckFailure::NetworkMode(network) => {
+            let problem = match &network.cni {
+                Some(cni) => format!(
+                    "no file in the node's cni_config_dir defines the network {:?}",
+                    cni.name
+                ),
+                None => "a bridge network needs Docker, or root with `ip` and `nft`".to_string(),
+            };
+            Failure::new(Rule::Network, problem)
+        }
         CheckFailure::HostNetwork(port) => {
             let (network, label) = (&port.host_network, &port.label);
             let problem = format!("port \"{label}\" needs the host network \"{network}\"");

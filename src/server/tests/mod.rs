@@ -319,6 +319,7 @@ fn update(alloc: &Allocation, status: AllocClientStatus) -> AllocUpdate {
         client_description: String::new(),
         task_states: SmallMap::new(),
         healthy: None,
+        network: None,
     }
 }
 

@@ -190,6 +190,7 @@ async fn a_deposed_leader_refuses_updates_of_unknown_allocations() {
         client_description: String::new(),
         task_states: Default::default(),
         healthy: None,
+        network: None,
     };
     let report = Op::UpdateAllocs(credentials(&node), vec![placed_elsewhere].into());
     let refused = cluster.op(report).await.unwrap_err();

@@ -35,6 +35,7 @@ impl Txn<'_> {
             };
             alloc.client_description = update.client_description.clone();
             alloc.task_states = update.task_states.clone();
+            alloc.network = update.network.clone().or(alloc.network);
             alloc.modify_time = self.time;
             if let Some((healthy, time)) = update.healthy {
                 self.set_health(&mut alloc, healthy, time);

@@ -1,7 +1,7 @@
 //! The keys of the client.
 
 use super::KeySupport::{self, NoEffect, Only, Refused, Supported};
-use super::{NO_BRIDGE, NO_SUCH_OPTION, OFF};
+use super::{NO_SUCH_OPTION, OFF};
 
 pub(super) const KEYS: &[(&str, KeySupport)] = &[
     (
@@ -438,12 +438,36 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
             "`ipv4` or `ipv6`: which address of `network_interface` the ports of tasks use. Default: IPv4 if there is one.",
         ),
     ),
-    ("client.bridge_network_name", NO_BRIDGE),
-    ("client.bridge_network_hairpin_mode", NO_BRIDGE),
-    ("client.bridge_network_subnet", NO_BRIDGE),
-    ("client.bridge_network_subnet_ipv6", NO_BRIDGE),
-    ("client.cni_config_dir", NO_BRIDGE),
-    ("client.cni_path", NO_BRIDGE),
+    (
+        "client.bridge_network_name",
+        NoEffect("the bridge is named after its node"),
+    ),
+    (
+        "client.bridge_network_hairpin_mode",
+        NoEffect("tasks always reach their own published ports"),
+    ),
+    (
+        "client.bridge_network_subnet",
+        Supported(
+            "The IPv4 addresses of bridge networks on a node without Docker. Default: the first free `/20` from `172.26.64.0`.",
+        ),
+    ),
+    (
+        "client.bridge_network_subnet_ipv6",
+        Supported("The IPv6 addresses of bridge networks. Default: none."),
+    ),
+    (
+        "client.cni_config_dir",
+        Supported(
+            "The directory with the files that define CNI networks. Default `/opt/cni/config`.",
+        ),
+    ),
+    (
+        "client.cni_path",
+        Supported(
+            "The directories with CNI plugins. Default `/opt/cni/bin:/usr/lib/cni:/usr/libexec/cni`.",
+        ),
+    ),
     (
         "client.disable_remote_exec",
         Only(OFF, "commands in tasks cannot be forbidden yet"),

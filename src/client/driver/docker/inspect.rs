@@ -25,11 +25,13 @@ pub(super) struct NetworkSettings {
     networks: Option<BTreeMap<String, Endpoint>>,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-struct Endpoint {
+pub(super) struct Endpoint {
     #[serde(rename = "IPAddress")]
-    ip_address: String,
+    pub(super) ip_address: String,
+    #[serde(rename = "GlobalIPv6Address")]
+    pub(super) ipv6_address: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -62,11 +64,16 @@ impl Inspect {
         labels.and_then(|l| l.get(key)).map_or("", String::as_str)
     }
 
-    /// The container's address in its first network; empty if it has none.
-    pub(super) fn address(&self) -> &str {
+    /// The container's addresses in its first network; empty if it has none.
+    pub(super) fn endpoint(&self) -> Endpoint {
         let networks = self.network_settings.networks.as_ref();
         let first = networks.and_then(|all| all.values().next());
-        first.map_or("", |endpoint| &endpoint.ip_address)
+        first.cloned().unwrap_or_default()
+    }
+
+    pub(super) fn is_in(&self, network: &str) -> bool {
+        let networks = self.network_settings.networks.as_ref();
+        networks.is_some_and(|all| all.contains_key(network))
     }
 
     /// How the container ended; `None` if it is running or was never started.

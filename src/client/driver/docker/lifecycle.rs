@@ -88,6 +88,12 @@ impl Inner {
                 handle.task
             )));
         }
+        if found.is_in(&self.bridge_name()) {
+            // The name server must listen there again.
+            self.node_bridge()
+                .await
+                .map_err(|e| failed("find the network of", id, e))?;
+        }
         self.watch(handle)
     }
 

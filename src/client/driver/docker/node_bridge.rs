@@ -1,27 +1,21 @@
-//! The engine's network in which the groups with `mode = "bridge"` are.
+//! The engine's network in which the groups with `mode = "bridge"` are, and other containers that
+//! look up names of the cluster.
 //!
 //! Containers in a network of its own ask the engine for names, and the engine asks those servers
 //! that it is given, one after the other: first the agent's, then the machine's. So other names are
 //! found even while no agent runs.
 
 use std::collections::HashMap;
-use std::fs;
 use std::net::IpAddr;
 
-use bollard::models::NetworkCreateRequest;
+use bollard::models::{self, NetworkCreateRequest};
 use hyper::Method;
 use serde::Deserialize;
-use tokio::sync::oneshot;
 
 use super::engine::{EngineError, escaped};
-use super::{Inner, STARTUP_MAX, labels};
-use crate::env::host::name_servers;
-use crate::env::timeout;
-use crate::rpc::Gateway;
+use super::{Inner, labels};
+use crate::client::network::resolver;
 
-/// The files that may list name servers which containers reach: a local one hides its own behind
-/// the first.
-const RESOLV_CONFS: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
 /// The option with the size of packets. The engine is configured with it for the default network
 /// only.
 const MTU: &str = "com.docker.network.driver.mtu";
@@ -34,6 +28,17 @@ pub(super) struct NodeBridge {
     pub(super) gateway: Option<IpAddr>,
     /// The name servers of its containers. Empty: those that the engine chooses.
     pub(super) dns: Vec<String>,
+}
+
+impl NodeBridge {
+    /// For containers that the engine connects to nothing.
+    pub(super) fn none() -> Self {
+        Self {
+            name: "none".to_string(),
+            gateway: None,
+            dns: Vec::new(),
+        }
+    }
 }
 
 /// The engine's description of a network.
@@ -59,15 +64,16 @@ struct IpamConfig {
 }
 
 impl NetworkInfo {
-    /// The machine's own address in the network.
+    /// The machine's own address in the network, for IPv4 if there is one.
     pub(super) fn gateway(&self) -> Option<String> {
         let config = self.ipam.config.as_ref()?;
-        config.iter().find_map(|c| c.gateway.clone())
+        let gateways = config.iter().filter_map(|c| c.gateway.clone());
+        gateways.min_by_key(|address| address.contains(':'))
     }
 }
 
 impl Inner {
-    fn bridge_name(&self) -> String {
+    pub(super) fn bridge_name(&self) -> String {
         format!("nomad_{}", self.node.id.short())
     }
 
@@ -95,8 +101,10 @@ impl Inner {
         let bridge = NodeBridge {
             name,
             gateway,
-            dns: match gateway {
-                Some(gateway) if self.serve_names(gateway).await => servers(gateway),
+            dns: match (gateway, &self.gateways) {
+                (Some(gateway), Some(gateways)) => {
+                    resolver::serve(&*self.clock, gateways, gateway).await
+                }
                 _ => Vec::new(),
             },
         };
@@ -109,7 +117,16 @@ impl Inner {
         let mut options = default.options.unwrap_or_default();
         options.retain(|option, _| option == MTU);
         let label = (labels::NODE.to_string(), self.node.id.to_string());
+        let ipam = self.options.bridge_subnet_ipv6.map(|subnet| models::Ipam {
+            config: Some(vec![models::IpamConfig {
+                subnet: Some(subnet.to_string()),
+                ..Default::default()
+            }]),
+            ..Default::default()
+        });
         let request = NetworkCreateRequest {
+            enable_ipv6: ipam.is_some().then_some(true),
+            ipam,
             name: name.to_string(),
             driver: Some("bridge".to_string()),
             options: Some(options),
@@ -118,21 +135,6 @@ impl Inner {
         };
         let created = self.engine.api()?.create_network(request).await;
         created.map(drop).map_err(|e| self.engine.error(e))
-    }
-
-    /// Lets the agent's name server answer at this address. Returns whether it does.
-    async fn serve_names(&self, address: IpAddr) -> bool {
-        let Some(gateways) = &self.gateways else {
-            return false;
-        };
-        let (served, serving) = oneshot::channel();
-        if gateways.send(Gateway { address, served }).await.is_err() {
-            return false; // the agent has none
-        }
-        // Somebody else may use the port. The engine asks the next server then.
-        let serving = timeout(&*self.clock, STARTUP_MAX, serving).await;
-        drop(serving);
-        true
     }
 
     /// Removes the network, unless an allocation is in it.
@@ -150,20 +152,6 @@ impl Inner {
     pub(super) async fn check_bridge_again(&self) {
         self.bridge.lock().await.take();
     }
-}
-
-/// The agent's name server and those of the machine that containers reach.
-fn servers(gateway: IpAddr) -> Vec<String> {
-    let listed = |path: &str| {
-        let text = fs::read_to_string(path).unwrap_or_default();
-        let servers: Vec<IpAddr> = name_servers(&text).collect();
-        let reachable = servers.into_iter().filter(|server| !server.is_loopback());
-        reachable.collect::<Vec<_>>()
-    };
-    let mut files = RESOLV_CONFS.iter().map(|path| listed(path));
-    let others = files.find(|servers| !servers.is_empty());
-    let all = [gateway].into_iter().chain(others.unwrap_or_default());
-    all.map(|server| server.to_string()).collect()
 }
 
 #[cfg(test)]

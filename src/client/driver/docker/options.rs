@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::client::driver::DEFAULT_CAPABILITIES;
+use crate::model::address::IpRange;
 use crate::model::driver_config::LoggingConfig;
 
 /// The socket of podman's service.
@@ -72,6 +73,8 @@ impl EngineKind {
 /// The settings of the driver.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DockerOptions {
+    /// The IPv6 addresses in the network of the node.
+    pub bridge_subnet_ipv6: Option<IpRange>,
     pub kind: EngineKind,
     /// Default: `DOCKER_HOST`. Empty: the default socket.
     pub endpoint: String,
@@ -136,6 +139,7 @@ impl Default for DockerOptions {
             disable_log_collection: false,
             logging: LoggingConfig::default(),
             oom_score_adj: 0,
+            bridge_subnet_ipv6: None,
         }
     }
 }

@@ -2,7 +2,6 @@
 //! long as the allocation. Their own come and go, and each would take its network with it.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
 
 use bollard::models::{ContainerCreateBody, HostConfig, RestartPolicy, RestartPolicyNameEnum};
 use bollard::query_parameters::CreateContainerOptions;
@@ -27,16 +26,9 @@ fn name(alloc: AllocId) -> String {
     format!("nomad_init_{alloc}")
 }
 
-/// Where the ports are published, too, if their own address is a loopback address: tasks in other
-/// networks cannot reach that.
+/// The address on which the ports are published, too.
 fn gateway_for(wanted: &NetworkSpec, bridge: &NodeBridge) -> Option<String> {
-    let is_loopback = |port: &TaskPort| {
-        let ip = port.host_ip.parse::<IpAddr>();
-        ip.is_ok_and(|ip| ip.is_loopback())
-    };
-    let gateway = bridge
-        .gateway
-        .filter(|_| wanted.ports.iter().any(is_loopback));
+    let gateway = bridge.gateway.filter(|_| wanted.needs_gateway());
     gateway.map(|gateway| gateway.to_string())
 }
 
@@ -65,12 +57,16 @@ impl Inner {
 
     async fn ensure_network(&self, wanted: &NetworkSpec) -> Result<SharedNetwork, EngineError> {
         let name = name(wanted.alloc);
-        let bridge = self.node_bridge().await?;
+        let bridge = match wanted.cni {
+            Some(_) => NodeBridge::none(),
+            None => self.node_bridge().await?,
+        };
         for _ in 0..STEPS_MAX {
             match Inspect::of(&self.engine, &name).await {
                 Ok(found) if found.state.running => {
                     return Ok(SharedNetwork {
-                        address: found.address().to_string(),
+                        address: found.endpoint().ip_address,
+                        address_ipv6: found.endpoint().ipv6_address,
                         gateway: gateway_for(wanted, &bridge),
                         namespace: format!("/proc/{}/ns/net", found.state.pid).into(),
                         resolv_conf: found.resolv_conf_path.into(),
@@ -124,7 +120,11 @@ impl Inner {
     }
 
     fn network_container(&self, wanted: &NetworkSpec, bridge: &NodeBridge) -> ContainerCreateBody {
-        let mut ports = wanted.ports.clone();
+        // Plugins publish the ports of their networks.
+        let mut ports = match wanted.cni {
+            Some(_) => Vec::new(),
+            None => wanted.ports.clone(),
+        };
         if let Some(gateway) = gateway_for(wanted, bridge) {
             ports.extend(wanted.ports.iter().map(|port| TaskPort {
                 host_ip: gateway.clone(),

@@ -47,7 +47,8 @@ impl Inner {
                 self.options.kind.name()
             )));
         };
-        let create = CreateRequest {
+        let mut create = CreateRequest {
+            bridge: None,
             spec: &spec,
             config,
             options: &self.options,
@@ -56,6 +57,14 @@ impl Inner {
         };
         // Refuse what this node does not allow before pulling an image.
         create.body().map_err(StartError::fatal)?;
+        if create.needs_cluster_names() {
+            let bridge = self.node_bridge().await.map_err(|error| {
+                StartError::recoverable(format!(
+                    "Failed to create the network of the node: {error}"
+                ))
+            })?;
+            create.bridge = Some(bridge).filter(|bridge| !bridge.dns.is_empty());
+        }
         let name = create::name(&spec);
         self.creating.lock().insert(name.clone());
         let _creating = CreatingName(self, name.clone());
@@ -74,6 +83,9 @@ impl Inner {
         });
         self.images.release(&config.image);
         if result.is_err() {
+            if create.bridge.is_some() {
+                self.check_bridge_again().await;
+            }
             self.remove_image_later(&config.image);
         }
         result

@@ -335,18 +335,8 @@ fn write_resolv_conf(dns: Option<&Dns>, dir: &Path) -> io::Result<Option<PathBuf
     let Some(dns) = dns else {
         return Ok(None);
     };
-    let mut text: String = dns
-        .servers
-        .iter()
-        .map(|server| format!("nameserver {server}\n"))
-        .collect();
-    for (name, values) in [("search", &dns.searches), ("options", &dns.options)] {
-        if !values.is_empty() {
-            text.push_str(&format!("{name} {}\n", values.join(" ")));
-        }
-    }
     let file = dir.join("resolv.conf");
-    fs::write(&file, text)?;
+    fs::write(&file, dns.resolv_conf())?;
     Ok(Some(file))
 }
 

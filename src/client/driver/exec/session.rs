@@ -17,6 +17,7 @@ use super::isolation::spawn_beside;
 use super::terminal::Terminal;
 use super::{ExecDriver, RunningTask, not_running};
 use crate::client::driver::{DriverError, ExecRequest, TaskHandle};
+use crate::client::network::namespace;
 use crate::env::real::reset_priority;
 use crate::rpc::node::{ExecInput, ExecOutput, ExecStream};
 
@@ -78,20 +79,26 @@ impl ExecDriver {
         terminal: Option<File>,
     ) -> io::Result<Child> {
         let (dir, capabilities) = (&task.context.dir, task.context.capabilities);
-        let Some(isolated) = capabilities.map(|_| task.process.pid.cast_unsigned()) else {
-            if terminal.is_none() && task.context.cgroup.is_none() {
+        let mut command =
+            if capabilities.is_none() && terminal.is_none() && task.context.cgroup.is_none() {
                 let mut command = Command::new(program);
                 command.args(args).current_dir(dir).uid(user.0).gid(user.1);
-                return configure(&mut command, task, None)?.spawn();
-            }
-            return self.entry(task, user, program, args, terminal)?.spawn();
-        };
-        let mut command = self.entry(task, user, program, args, terminal)?;
+                configure(&mut command, task, None)?;
+                command
+            } else {
+                self.entry(task, user, program, args, terminal)?
+            };
         let runtime = Handle::current();
-        spawn_beside(isolated, || {
+        let mut spawn = || {
             let _runtime = runtime.enter();
             command.spawn()
-        })
+        };
+        let pid = task.process.pid.cast_unsigned();
+        match (capabilities, namespace::of_process(pid)) {
+            (Some(_), _) => spawn_beside(pid, spawn),
+            (None, Some(network)) => namespace::enter(&network, spawn),
+            (None, None) => spawn(),
+        }
     }
 
     /// The entry process, which becomes the command.

@@ -10,7 +10,7 @@ use crate::http::dto::alloc::*;
 use crate::http::dto::job::{Job, job};
 use crate::model;
 use crate::model::device::AllocatedDevices;
-use crate::model::resources::NetworkMode;
+use crate::model::resources::NetworkStatus;
 
 /// An allocation in a list, with its resources and task states if requested.
 pub fn alloc_stub(alloc: &model::Allocation, resources: bool, states: bool) -> AllocListStub {
@@ -95,7 +95,12 @@ pub fn alloc(alloc: &model::Allocation) -> Allocation<Job<'_>> {
         modify_time: alloc.modify_time.0,
         name: alloc.name.clone(),
         namespace: alloc.namespace.to_string(),
-        network_status: None,
+        network_status: alloc.network.as_ref().map(|network| AllocNetworkStatus {
+            address: network.address.clone(),
+            address_ipv6: network.address_ipv6.clone(),
+            dns: None,
+            interface_name: NetworkStatus::INTERFACE.to_string(),
+        }),
         next_allocation: id_or_empty(alloc.next),
         node_id: alloc.node_id.to_string(),
         node_name: alloc.node_name.clone(),
@@ -198,9 +203,9 @@ fn shared_networks(alloc: &model::Allocation) -> Vec<NetworkResource> {
     let mut found = networks(alloc, None);
     let requested = alloc.task_group().and_then(|group| group.networks.first());
     if let (Some(shown), Some(requested)) = (found.first_mut(), requested)
-        && requested.mode == NetworkMode::Bridge
+        && requested.mode.is_shared()
     {
-        shown.mode = requested.mode.as_str().to_string();
+        shown.mode = requested.mode_name();
         shown.hostname = requested.hostname.clone();
     }
     found

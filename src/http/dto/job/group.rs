@@ -15,7 +15,7 @@ use crate::model::job::{
     Disconnect as DisconnectPolicy, JobSpec, MigrateStrategy, ReschedulePolicy, RestartMode,
     RestartPolicy, UpdateStrategy,
 };
-use crate::model::resources::{self, NetworkMode, PortRequest};
+use crate::model::resources::{self, PortRequest};
 use crate::model::scaling::policy_id;
 use crate::model::volume::VolumeRequest;
 use crate::model::{self, ConfigValue};
@@ -120,6 +120,8 @@ serialize_only! {
 
     /// Unlike in other objects, zero fields of a network are left out.
     pub struct Network<'a> {
+        #[serde(rename = "CNI", skip_serializing_if = "Option::is_none")]
+        cni: Option<Cni<'a>>,
         #[serde(rename = "DNS", skip_serializing_if = "Option::is_none")]
         dns: Option<Dns<'a>>,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -129,9 +131,13 @@ serialize_only! {
         #[serde(rename = "MBits", skip_serializing_if = "is_zero")]
         mbits: u32,
         #[serde(skip_serializing_if = "is_zero")]
-        mode: &'a str,
+        mode: String,
         #[serde(skip_serializing_if = "Option::is_none")]
         reserved_ports: Option<Vec<Port<'a>>>,
+    }
+
+    pub struct Cni<'a> {
+        args: Option<&'a BTreeMap<String, String>>,
     }
 
     pub struct Dns<'a> {
@@ -342,10 +348,14 @@ pub(super) fn network(network: &resources::Network) -> Network<'_> {
         dynamic_ports: list(&dynamic, |p| port(p)),
         hostname: &network.hostname,
         mbits: network.mbits,
-        mode: match network.mode {
-            NetworkMode::Host => "",
-            other => other.as_str(),
-        },
+        mode: network.mode_name(),
+        cni: network
+            .cni
+            .as_ref()
+            .filter(|cni| !cni.args.is_empty())
+            .map(|cni| Cni {
+                args: Some(&cni.args),
+            }),
         reserved_ports: list(&reserved, |p| port(p)),
     }
 }

@@ -6,7 +6,7 @@ use crate::model::cores::NumaAffinity;
 use crate::model::device::DeviceRequest;
 use crate::model::draft::{DeviceDraft, DnsDraft, NetworkDraft, NumaDraft, PortDraft, TaskDraft};
 use crate::model::driver_config::DriverConfig;
-use crate::model::resources::{Dns, Network, NetworkMode, PortRequest, Resources};
+use crate::model::resources::{CniRequest, Dns, Network, PortRequest, Resources};
 use crate::model::value::ConfigValue;
 
 /// The network of a group, or of a task in the syntax before 0.12. Ports keep the API's order:
@@ -20,16 +20,43 @@ pub(in crate::model::canonicalize) fn network(
     ports.extend(each(&network.dynamic_ports, |p| port(p, None, at, diag)));
     Network {
         // Other modes were reported as unsupported.
-        mode: match network.mode.as_deref() {
-            Some("none") => NetworkMode::None,
-            Some("bridge") => NetworkMode::Bridge,
-            _ => NetworkMode::Host,
-        },
+        mode: network.known_mode().unwrap_or_default(),
         ports,
         dns: network.dns.as_ref().map(dns),
         mbits: whole(network.mbits, "network.mbits", at, diag),
         hostname: text(&network.hostname),
+        cni: cni(network, at, diag),
     }
+}
+
+fn cni(network: &NetworkDraft, at: ScopeRef<'_>, diag: &mut Diagnostics) -> Option<CniRequest> {
+    let args = network
+        .cni
+        .as_ref()
+        .and_then(|cni| cni.args.clone())
+        .unwrap_or_default();
+    let Some(name) = network
+        .mode
+        .as_deref()
+        .and_then(|mode| mode.strip_prefix("cni/"))
+    else {
+        if !args.is_empty() {
+            diag.warn(at, "a cni block has no effect without mode = \"cni/NAME\"");
+        }
+        return None;
+    };
+    for (key, value) in &args {
+        if key.contains([';', '=']) || value.contains(';') {
+            diag.error(
+                at,
+                format!("CNI argument {key:?} cannot contain ';', nor '=' in its name"),
+            );
+        }
+    }
+    Some(CniRequest {
+        name: name.to_string(),
+        args,
+    })
 }
 
 fn dns(dns: &DnsDraft) -> Dns {

@@ -77,10 +77,7 @@ fn address_mode(service: &ServiceDraft, at: ScopeRef<'_>, diag: &mut Diagnostics
         "host" => AddressMode::Host,
         "driver" => AddressMode::Driver,
         "alloc" => AddressMode::Alloc,
-        "alloc_ipv6" => {
-            diag.unsupported(at, true, "the service address_mode \"alloc_ipv6\"");
-            AddressMode::Auto
-        }
+        "alloc_ipv6" => AddressMode::AllocIpv6,
         other => {
             diag.error(
                 at,
@@ -170,6 +167,7 @@ fn check(
             Some("host") => AddressMode::Host,
             Some("driver") => AddressMode::Driver,
             Some("alloc") => AddressMode::Alloc,
+            Some("alloc_ipv6") => AddressMode::AllocIpv6,
             Some(_) | None => AddressMode::Auto,
         },
         restart: check

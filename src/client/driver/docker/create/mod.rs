@@ -20,6 +20,7 @@ pub(super) use network::port_map;
 
 use super::CGROUP_PARENT;
 use super::labels;
+use super::node_bridge::NodeBridge;
 use super::options::{DockerOptions, EngineKind};
 use crate::client::driver::{NodeFacts, TaskSpec};
 use crate::model::cores;
@@ -39,6 +40,8 @@ pub(super) struct CreateRequest<'a> {
     pub(super) node: &'a NodeFacts,
     /// Whether the kernel uses cgroups version 1: only that supports swappiness.
     pub(super) cgroup_v1: bool,
+    /// The network that replaces the default one of the engine.
+    pub(super) bridge: Option<NodeBridge>,
 }
 
 /// The container's name.

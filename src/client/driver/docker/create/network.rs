@@ -37,12 +37,28 @@ impl CreateRequest<'_> {
         network.filter(|_| self.config.network_mode.is_empty())
     }
 
+    /// Whether the task looks up names of the cluster, and leaves its network and name servers to the
+    /// driver.
+    pub(in crate::client::driver::docker) fn needs_cluster_names(&self) -> bool {
+        self.spec.uses_cluster_names
+            && self.options.kind == EngineKind::Docker
+            && self.network_mode() == "default"
+            && self.config.dns_servers.is_empty()
+            && self
+                .spec
+                .dns
+                .as_ref()
+                .is_none_or(|dns| dns.servers.is_empty())
+    }
+
     pub(super) fn network_mode(&self) -> String {
         match self.config.network_mode.as_str() {
-            "" if let Some(network) = self.shared_network() => {
-                format!("container:{}", network.container)
-            }
+            "" if let Some(network) = self.shared_network() => match self.options.kind {
+                EngineKind::Docker => format!("container:{}", network.container),
+                EngineKind::Podman => format!("ns:{}", network.namespace.display()),
+            },
             "" if self.spec.no_network => "none".to_string(),
+            "" if let Some(bridge) = &self.bridge => bridge.name.clone(),
             "" => "default".to_string(),
             mode => match (mode.strip_prefix("task:"), self.options.kind) {
                 // The network of another task of the allocation.
@@ -59,7 +75,14 @@ impl CreateRequest<'_> {
         // A shared network has them already.
         let group = self.spec.dns.clone();
         let group = group.filter(|_| self.shared_network().is_none());
-        let group = group.unwrap_or_default();
+        let mut group = group.unwrap_or_default();
+        if let Some(bridge) = &self.bridge {
+            group.servers.clone_from(&bridge.dns);
+        }
+        if let (Some(network), EngineKind::Podman) = (self.shared_network(), self.options.kind) {
+            let bind = format!("{}:/etc/resolv.conf:ro", network.resolv_conf.display());
+            host.binds.get_or_insert_default().push(bind);
+        }
         let either =
             |own: &[String], group: &[String]| list(if own.is_empty() { group } else { own });
         host.dns = either(&config.dns_servers, &group.servers);
@@ -91,7 +114,11 @@ impl CreateRequest<'_> {
         };
         // The engine publishes no ports in these modes.
         let mode = self.network_mode();
-        if mode == "host" || mode == "none" || mode.starts_with("container:") {
+        if mode == "host"
+            || mode == "none"
+            || mode.starts_with("container:")
+            || mode.starts_with("ns:")
+        {
             published.clear();
         }
         let inside = |port: &TaskPort| match config.port_map.get(&port.label) {

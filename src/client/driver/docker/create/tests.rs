@@ -25,6 +25,7 @@ fn build(
         options: &options,
         node: &facts("/state"),
         cgroup_v1: true,
+        bridge: None,
     }
     .body()
 }
@@ -103,6 +104,7 @@ fn a_task_joins_the_network_of_its_group_or_chooses_another() {
                 gateway: None,
                 namespace: "/proc/1/ns/net".into(),
                 resolv_conf: "/r".into(),
+                address_ipv6: String::new(),
             });
         });
         let host = body.unwrap().host_config.unwrap();

@@ -1,0 +1,38 @@
+//! The settings of a client for bridge and CNI networks.
+
+use super::values::ConfigReader;
+use crate::client::network::NetworkOptions;
+use crate::model::address::IpRange;
+
+/// Where the releases of the plugins, Debian and Fedora put them.
+const CNI_PATH: &str = "/opt/cni/bin:/usr/lib/cni:/usr/libexec/cni";
+const CNI_CONFIG_DIR: &str = "/opt/cni/config";
+
+impl ConfigReader<'_> {
+    pub(super) fn networks(&mut self) -> NetworkOptions {
+        NetworkOptions {
+            subnet: self.subnet("client.bridge_network_subnet", true),
+            subnet_ipv6: self.subnet("client.bridge_network_subnet_ipv6", false),
+            cni_path: self
+                .text("client.cni_path")
+                .unwrap_or_else(|| CNI_PATH.into()),
+            cni_config_dir: self
+                .text("client.cni_config_dir")
+                .map_or_else(|| CNI_CONFIG_DIR.into(), Into::into),
+        }
+    }
+
+    fn subnet(&mut self, key: &str, is_ipv4: bool) -> Option<IpRange> {
+        let subnet = self.text(key)?.parse::<IpRange>().ok();
+        let subnet = subnet.filter(|subnet| subnet.is_ipv4() == is_ipv4 && subnet.nth(3).is_some());
+        if subnet.is_none() {
+            let example = if is_ipv4 {
+                "172.26.64.0/20"
+            } else {
+                "fd00:a110:c8::/80"
+            };
+            self.reject_value(key, &format!("a subnet, such as {example}"));
+        }
+        subnet
+    }
+}
