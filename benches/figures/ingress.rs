@@ -22,6 +22,21 @@ const LOOK_UPS: usize = 50_000;
 /// A process that ends with the measurement.
 struct Killed(Child);
 
+impl Killed {
+    /// With that of its workers.
+    fn resident_mb(&self) -> Result<f64> {
+        let pid = self.0.id().to_string();
+        let listed = Command::new("ps")
+            .args(["-o", "rss=", "--pid", &pid, "--ppid", &pid])
+            .output()?;
+        let mut total = 0.0;
+        for kb in String::from_utf8(listed.stdout)?.split_whitespace() {
+            total += kb.parse::<f64>()? / 1e3;
+        }
+        Ok(total)
+    }
+}
+
 impl Drop for Killed {
     fn drop(&mut self) {
         // nginx ends its workers, and Caddy itself.
@@ -59,7 +74,7 @@ pub(crate) fn measure(options: &Options, report: &mut Report) -> Result<()> {
                    proxy_set_header Connection \"\"; }";
     let upstream = format!("upstream up {{ server {server}; keepalive 64; }}");
     let _server = start_nginx(dir.path(), "server", "", server, &served)?;
-    let _nginx = start_nginx(dir.path(), "proxy", &upstream, nginx, proxied)?;
+    let nginx_process = start_nginx(dir.path(), "proxy", &upstream, nginx, proxied)?;
     let file = dir.path().join("Caddyfile");
     let text = format!(
         "{{\n admin off\n auto_https off\n}}\nhttp://:{PORT} {{\n bind {}\n reverse_proxy {server}\n}}\n",
@@ -67,7 +82,7 @@ pub(crate) fn measure(options: &Options, report: &mut Report) -> Result<()> {
     );
     fs::write(&file, text)?;
     let config = file.display().to_string();
-    let _caddy = start(
+    let caddy_process = start(
         "caddy",
         &["run", "--adapter", "caddyfile", "--config", &config],
     )?;
@@ -111,6 +126,13 @@ pub(crate) fn measure(options: &Options, report: &mut Report) -> Result<()> {
         measured.push(rate);
     }
     let resident = agent.resident_kb()? as f64 / 1e3;
+    for (name, process) in [("nginx", &nginx_process), ("caddy", &caddy_process)] {
+        report.base(
+            &format!("{name}: resident"),
+            Unit::Mb,
+            process.resident_mb()?,
+        );
+    }
     report.base("tumen: resident", Unit::Mb, resident);
     report.add(
         "requests, beside nginx",

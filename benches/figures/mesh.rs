@@ -59,6 +59,7 @@ fn settings(name: &str) -> Result<ProxySettings> {
         ..Names::default()
     };
     Ok(ProxySettings {
+        outbound_port: 0,
         service,
         port: PROXY,
         local_service: String::new(),
@@ -94,6 +95,8 @@ pub(crate) fn measure(options: &Options, report: &mut Report) -> Result<()> {
     let mut client = settings("client")?;
     client.port = 0;
     client.upstreams = vec![UpstreamSettings {
+        hosts: Vec::new(),
+        http2: false,
         service: server.service.clone(),
         bind: at(UPSTREAM).to_string(),
         instances: vec![at(PROXY).to_string()],

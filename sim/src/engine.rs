@@ -6,6 +6,7 @@
 
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,11 +18,12 @@ use tokio_util::sync::CancellationToken;
 use tumen::client::TaskPaths;
 use tumen::client::driver::mock::MockDriver;
 use tumen::client::driver::{
-    Driver, DriverError, DriverFingerprint, EventSink, ExecRequest, ExitResult, StartError,
-    TaskDirs, TaskHandle, TaskSpec,
+    Driver, DriverError, DriverFingerprint, EventSink, ExecRequest, ExitResult, NetworkSpec,
+    SharedNetwork, StartError, TaskDirs, TaskHandle, TaskSpec,
 };
 use tumen::env::Env;
 use tumen::model::AllocId;
+use tumen::model::driver_config::DriverConfig;
 use tumen::rpc::node::{ExecStream, TaskStats};
 
 use crate::trace::Trace;
@@ -56,6 +58,8 @@ struct Tasks {
     starts: BTreeMap<Key, u32>,
     /// The last value of [`RISING`] by task.
     values: BTreeMap<Key, u64>,
+    /// The directories with the settings of sidecar proxies.
+    proxies: BTreeMap<Key, PathBuf>,
 }
 
 struct Run {
@@ -74,6 +78,7 @@ impl Engine {
             agent_stopped_at: Instant::now(),
             starts: BTreeMap::new(),
             values: BTreeMap::new(),
+            proxies: BTreeMap::new(),
         };
         Self {
             machine: machine.to_owned(),
@@ -129,6 +134,16 @@ impl Engine {
     /// The running tasks.
     pub fn running(&self) -> Vec<Key> {
         self.lock().running.keys().cloned().collect()
+    }
+
+    /// The directories with the settings of the sidecar proxies that run.
+    pub fn proxies(&self) -> Vec<PathBuf> {
+        let tasks = self.lock();
+        tasks
+            .running
+            .keys()
+            .filter_map(|key| tasks.proxies.get(key).cloned())
+            .collect()
     }
 
     /// Number of times that a task was started on this machine.
@@ -231,7 +246,7 @@ impl Driver for Engine {
 
     fn start(
         &self,
-        spec: TaskSpec,
+        mut spec: TaskSpec,
         events: EventSink,
     ) -> BoxFuture<'_, Result<TaskHandle, StartError>> {
         async move {
@@ -245,12 +260,26 @@ impl Driver for Engine {
             if let Some(value) = spec.env.get(RISING) {
                 self.check_value(&(spec.alloc, spec.task.clone()), value);
             }
+            if let DriverConfig::ConnectProxy(_) = spec.config {
+                self.lock()
+                    .proxies
+                    .insert((spec.alloc, spec.task.clone()), spec.dirs.secrets.clone());
+                spec.config = DriverConfig::Mock(Default::default());
+            }
             let ports = spec.ports.iter().map(|p| p.host_port).collect();
             let handle = self.mock().start(spec, events).await?;
             self.task_started(&handle, ports);
             Ok(handle)
         }
         .boxed()
+    }
+
+    /// No packets are sent in it.
+    fn shared_network<'a>(
+        &'a self,
+        _: &'a NetworkSpec,
+    ) -> BoxFuture<'a, Result<SharedNetwork, StartError>> {
+        std::future::ready(Ok(SharedNetwork::default())).boxed()
     }
 
     fn recover<'a>(&'a self, handle: &'a TaskHandle) -> BoxFuture<'a, Result<(), DriverError>> {

@@ -125,6 +125,32 @@ fn small(mut job: Value) -> Value {
     job
 }
 
+/// The job with services in the mesh.
+pub const MESH: &str = "mesh";
+
+/// Two instances of the service [`MESH`] with proxies. Their upstreams are this service, and one whose
+/// check fails, since nothing listens on its port.
+pub fn mesh() -> Value {
+    let connect = |upstreams: Value| {
+        json!({
+            "SidecarService": {"DisableDefaultTCPCheck": true, "Proxy": {"Upstreams": upstreams}},
+            "SidecarTask": {"Resources": {"CPU": 1, "MemoryMB": 10}},
+        })
+    };
+    let mut job = small(service(MESH, 2, json!({})));
+    let group = &mut job["TaskGroups"][0];
+    group["Networks"][0]["Mode"] = "bridge".into();
+    group["Services"] = json!([
+        {"Name": MESH, "PortLabel": "http", "Connect": connect(json!([
+            {"DestinationName": MESH, "LocalBindPort": 1},
+            {"DestinationName": "sick", "LocalBindPort": 2},
+        ]))},
+        {"Name": "sick", "PortLabel": "http", "Connect": connect(json!([])),
+         "Checks": [{"Type": "tcp", "Interval": 60 * SECOND, "Timeout": SECOND}]},
+    ]);
+    job
+}
+
 /// The service whose tasks get the index of [`READER_VARIABLE`] from a template.
 pub const READER: &str = "reader";
 pub const READER_VARIABLE: &str = "nomad/jobs/reader";

@@ -42,6 +42,7 @@ pub mod launches;
 pub mod load;
 pub mod machine;
 pub mod membership;
+mod mesh;
 mod names;
 pub mod operator;
 pub mod run;

@@ -14,8 +14,8 @@ use crate::cluster::Cluster;
 use crate::history::{Event, History, Operation};
 use crate::http::send_request;
 use crate::jobs::{
-    LIMITED, QUOTA, READER, READER_VARIABLE, TEAM, everywhere, limited, namespace, on_port,
-    parameterized, periodic, reader, service,
+    LIMITED, MESH, QUOTA, READER, READER_VARIABLE, TEAM, everywhere, limited, mesh, namespace,
+    on_port, parameterized, periodic, reader, service,
 };
 use crate::launches::{Dispatches, INTERVAL, PARAMETERIZED, PERIODIC};
 use crate::operator::{Operator, number, read_result, read_variable, with_value};
@@ -157,8 +157,8 @@ impl Load {
     }
 
     /// Registers the jobs that an old cluster does not know: those that launch others, run on every
-    /// node, share a quota, or have a template. The tasks with the template wait for its variable, which is written
-    /// last.
+    /// node, share a quota, are in the mesh, or have a template. The tasks with the template wait for
+    /// its variable, which is written last.
     pub async fn register_new_types(&self, cluster: &Cluster) {
         for name in ["agent", "sweep"] {
             self.register(cluster, name, everywhere(name)).await;
@@ -172,6 +172,7 @@ impl Load {
         self.register(cluster, PERIODIC, tick).await;
         let call = parameterized(PARAMETERIZED);
         self.register(cluster, PARAMETERIZED, call).await;
+        self.register(cluster, MESH, mesh()).await;
         self.register(cluster, READER, reader(2)).await;
         self.write_variable(cluster, READER_VARIABLE).await;
     }

@@ -14,6 +14,8 @@ use tumen::env::Env;
 use tumen::env::alloc_fs::RootedPath;
 use tumen::env::process::Process;
 use tumen::env::sim::SimWorld;
+use tumen::model::connect::PROXY_DRIVER;
+use tumen::model::job::NETWORK_DRIVER;
 use tumen::model::{ConfigValue, Level};
 
 use crate::engine::Engine;
@@ -149,7 +151,8 @@ impl Machine {
         self.recovered();
         self.world.network().power_on(&self.name);
         let process = Process::default();
-        let drivers = Drivers::from([("mock_driver", self.engine.clone() as _)]);
+        let names = ["mock_driver", NETWORK_DRIVER, PROXY_DRIVER];
+        let drivers = Drivers::from(names.map(|name| (name, self.engine.clone() as _)));
         let build = Agent::build_with(self.config.clone(), self.env.clone(), Some(drivers));
         let built = process.start(build).await;
         let agent = match built.expect("building an agent does not panic") {

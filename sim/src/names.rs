@@ -12,9 +12,9 @@ use tumen::state::Snapshot;
 
 use crate::cluster::Cluster;
 
-/// How long a name server may take to learn a change.
-const KNOWN_WITHIN: Duration = Duration::from_secs(60);
-const RETRY: Duration = Duration::from_millis(200);
+/// How long a name server or a proxy may take to learn a change.
+pub(crate) const KNOWN_WITHIN: Duration = Duration::from_secs(60);
+pub(crate) const RETRY: Duration = Duration::from_millis(200);
 /// How long to wait for one answer.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 

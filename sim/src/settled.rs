@@ -57,6 +57,7 @@ impl Cluster {
         self.wait_until_settled().await;
         let view = self.view();
         self.check_names(&view).await;
+        self.check_proxies().await;
         let index = view.index();
         for (name, consensus) in self.running_servers() {
             assert!(consensus.wait_applied(index).await, "{name} has stopped");

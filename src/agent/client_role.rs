@@ -172,6 +172,7 @@ fn node_config(
         reservable_cores: settings.reservable_cores.clone(),
         host_volumes: settings.host_volumes.clone(),
         host_networks: host_networks(settings),
+        entry_points: settings.ingress.entry_points.clone(),
         eligible: !settings.default_ineligible,
         version: VERSION.to_string(),
         revision: REVISION.to_string(),

@@ -15,6 +15,7 @@ use crate::model::node::{
     NodeResources, NodeStatus,
 };
 use crate::model::resources::Amounts;
+use crate::model::traffic::EntryPoint;
 use crate::model::volume::HostVolume;
 
 use super::driver::DriverFingerprint;
@@ -56,6 +57,8 @@ pub struct NodeConfig {
     pub reservable_cores: Option<CoreSet>,
     pub host_volumes: BTreeMap<String, HostVolume>,
     pub host_networks: BTreeMap<String, HostNetwork>,
+    /// The ports of its ingress.
+    pub entry_points: Vec<EntryPoint>,
     pub eligible: bool,
     pub version: String,
     pub revision: String,
@@ -239,7 +242,8 @@ fn host_attributes(config: &NodeConfig, facts: &HostFacts) -> BTreeMap<String, S
     let (prefix, suffix) = NUMA_ATTRIBUTE;
     let numa = numa.iter().filter(|(_, cores)| !cores.is_empty());
     let numa = numa.map(|(id, of_node)| (format!("{prefix}{id}{suffix}"), cores::text(of_node)));
-    known.chain(numa).collect()
+    let ingress = config.entry_points.iter().map(EntryPoint::attribute);
+    known.chain(numa).chain(ingress).collect()
 }
 
 /// The GPUs by model.
@@ -361,6 +365,7 @@ mod tests {
             eligible: true,
             version: "0.1.0".to_string(),
             revision: String::new(),
+            entry_points: Vec::new(),
         }
     }
 

@@ -60,6 +60,7 @@ mod task_templates;
 pub mod template;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod vault;
 
 use std::net::IpAddr;

@@ -98,6 +98,10 @@ impl NodeApi for Client {
                     self.allocs.collect_all().await;
                     Ok(NodeResponse::Done)
                 }
+                NodeRequest::RouteTraffic => Ok(NodeResponse::RouteTraffic(self.route_traffic())),
+                NodeRequest::PeerTraffic(service) => {
+                    Ok(NodeResponse::PeerTraffic(self.peer_traffic(&service).await))
+                }
                 NodeRequest::Meta => Ok(self.metadata()),
                 NodeRequest::Redirect(server) => {
                     self.api.redirect(server);

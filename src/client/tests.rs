@@ -304,6 +304,7 @@ pub(super) fn config() -> Config {
             eligible: true,
             version: "0.1.0".to_string(),
             revision: String::new(),
+            entry_points: Vec::new(),
         },
         alloc_dir: "/allocs".into(),
         max_kill_timeout: Duration::from_secs(30),

@@ -50,6 +50,14 @@ pub struct Key {
     pub labels: Vec<(&'static str, String)>,
 }
 
+impl Key {
+    /// The value of a label; empty if the series does not have it.
+    pub fn label(&self, name: &str) -> &str {
+        let found = self.labels.iter().find(|(label, _)| *label == name);
+        found.map_or("", |(_, value)| value)
+    }
+}
+
 /// Statistics of observed values.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Aggregate {

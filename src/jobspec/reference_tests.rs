@@ -21,12 +21,15 @@ const VALUES: &[(&str, &[&str])] = &[
     ),
     ("check.type", &["http", "tcp", "grpc", "script"]),
     ("job.type", &["service", "batch", "system", "sysbatch"]),
-    ("network.mode", &["host", "none", "bridge"]),
+    ("network.mode", &["host", "none", "bridge", "cni/NAME"]),
     (
         "parameterized.payload",
         &["optional", "required", "forbidden"],
     ),
-    ("service.address_mode", &["auto", "host", "driver", "alloc"]),
+    (
+        "service.address_mode",
+        &["auto", "host", "driver", "alloc", "alloc_ipv6"],
+    ),
     ("service.provider", &["nomad", "consul"]),
     ("vault.change_mode", &["noop", "restart", "signal"]),
 ];

@@ -6,11 +6,13 @@
 //! where the instances of other services are.
 
 use std::fmt;
+use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::driver_config::{ConnectProxyConfig, DriverConfig, Upstream};
+use super::driver_config::{ConnectProxyConfig, DriverConfig, TransparentConfig, Upstream};
 use super::{AllocId, NodeId, Task, TaskGroup, Timestamp, glob};
 
 /// The driver of the proxies.
@@ -24,9 +26,14 @@ pub const PROXY_KIND: &str = "connect-proxy:";
 /// The same for the proxy of a gateway.
 pub const GATEWAY_KIND: &str = "connect-ingress:";
 
+/// The addresses that stand for services, behind transparent proxies. No network routes them.
+pub const VIRTUAL_RANGE: &str = "240.0.0.0/4";
+/// What [`proxy_service`] appends.
+pub const PROXY_SUFFIX: &str = "-sidecar-proxy";
+
 /// The name of the service that a proxy registers for its own port.
 pub fn proxy_service(service: &str) -> String {
-    format!("{service}-sidecar-proxy")
+    format!("{service}{PROXY_SUFFIX}")
 }
 
 /// The options of a task that is a proxy. References in them are not replaced.
@@ -46,6 +53,14 @@ pub fn upstreams(group: &TaskGroup) -> impl Iterator<Item = Upstream> {
     proxies.flat_map(|proxy| proxy.upstreams)
 }
 
+/// The options of the transparent proxy of a group, if it has one.
+pub fn transparent(group: &TaskGroup) -> Option<TransparentConfig> {
+    group
+        .tasks
+        .iter()
+        .find_map(|task| proxy_config(task)?.transparent)
+}
+
 /// A service by its namespace and name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct MeshService {
@@ -54,6 +69,12 @@ pub struct MeshService {
 }
 
 impl MeshService {
+    /// Its address in [`VIRTUAL_RANGE`]. It follows from the name, so nothing has to be stored.
+    pub fn virtual_ip(&self) -> Ipv4Addr {
+        let hash = Sha256::digest(format!("{}/{}", self.namespace, self.name));
+        Ipv4Addr::new(0xf0 | hash[0], hash[1], hash[2], hash[3])
+    }
+
     /// The SPIFFE ID in the certificate of its proxies.
     pub fn spiffe_id(&self, region: &str) -> String {
         format!(
@@ -138,6 +159,9 @@ pub struct ProxySettings {
     /// Where the proxy serves its metrics. Empty: nowhere.
     #[serde(default)]
     pub metrics: String,
+    /// The port to which connections to virtual addresses are redirected; 0: it is not transparent.
+    #[serde(default)]
+    pub outbound_port: u16,
 }
 
 /// A path of an HTTP server in the group that everybody can reach without a certificate.
@@ -155,10 +179,16 @@ pub struct ExposedPath {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpstreamSettings {
     pub service: MeshService,
-    /// Where the proxy listens for the tasks.
+    /// Where the proxy listens for the tasks. Empty: they use the virtual address.
     pub bind: String,
     /// The proxies of its instances.
     pub instances: Vec<String>,
+    /// Patterns of the hosts whose HTTP requests it gets. Empty: it gets whole connections.
+    #[serde(default)]
+    pub hosts: Vec<String>,
+    /// Whether it gets these requests with HTTP/2.
+    #[serde(default)]
+    pub http2: bool,
 }
 
 impl ProxySettings {
@@ -188,6 +218,8 @@ mod tests {
             namespace: "default".to_string(),
             name: "web".to_string(),
         };
+        // Running proxies and name servers of other versions rely on it.
+        assert_eq!(web.virtual_ip().to_string(), "242.179.173.233");
         let id = web.spiffe_id("global");
         assert_eq!(id, "spiffe://global.nomad/ns/default/svc/web");
         assert_eq!(MeshService::from_spiffe_id(&id), Some(web));
@@ -224,6 +256,7 @@ mod tests {
                 sources: sources.map(|all| all.iter().map(|one| (*one).to_string()).collect()),
                 exposed: Vec::new(),
                 metrics: String::new(),
+                outbound_port: 0,
             };
             let all = [
                 service("default", "api"),

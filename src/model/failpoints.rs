@@ -42,6 +42,8 @@ pub enum Failpoint {
     OldItemsRestored,
     /// A name server keeps the first answer about a service.
     NamesNotUpdated,
+    /// A sidecar proxy is given instances whose checks fail.
+    UnhealthyUpstream,
 }
 
 impl Failpoint {
@@ -64,6 +66,7 @@ impl Failpoint {
         Self::StaleTemplate,
         Self::OldItemsRestored,
         Self::NamesNotUpdated,
+        Self::UnhealthyUpstream,
     ];
 
     /// Whether this failpoint is active.

@@ -15,7 +15,9 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use crate::env::alloc_fs::TreeEntry;
+use crate::model::connect::MeshService;
 use crate::model::level::{UnitSince, VariantSince};
+use crate::model::traffic::{PeerTraffic, RouteTraffic};
 use crate::model::volume::CreatedVolume;
 use crate::model::{AllocId, NodeId, Timestamp};
 
@@ -111,6 +113,11 @@ pub enum NodeRequest {
     /// Lets the client get another identity for its node. → [`NodeResponse::Done`]
     #[serde(with = "UnitSince::<3>")]
     RenewIdentity,
+    /// What the node's ingress has counted. → [`NodeResponse::RouteTraffic`]
+    #[serde(with = "UnitSince::<4>")]
+    RouteTraffic,
+    /// What the node's proxies of a service have counted. → [`NodeResponse::PeerTraffic`]
+    PeerTraffic(#[serde(with = "VariantSince::<4>")] MeshService),
 }
 
 /// The response to a [`NodeRequest`]. Append only.
@@ -137,6 +144,8 @@ pub enum NodeResponse {
     },
     /// The claims, as JSON.
     Identity(#[serde(with = "VariantSince::<3>")] String),
+    RouteTraffic(#[serde(with = "VariantSince::<4>")] Vec<RouteTraffic>),
+    PeerTraffic(#[serde(with = "VariantSince::<4>")] Vec<PeerTraffic>),
 }
 
 /// One directory entry.

@@ -246,6 +246,7 @@ async fn view(source: &Source, request: &PageRequest) -> Result<PageResult, Page
         ("deployments", Some(id)) => pages::deployment(source, id, request).await?,
         ("run", None) => pages::run(&[]),
         ("services", None) => pages::services(source, request).await?,
+        ("services", Some(name)) => pages::service(source, name, request).await?,
         ("variables", None) => pages::variables(source, request).await?,
         ("sign-in", None) => sign_in::page(&source.ui, request).await,
         ("search", None) => return search::search(source, request.text("q")).await,

@@ -5,15 +5,17 @@
 //! for changes of members and leader with a watch. Resource usage has no index; pages that show it
 //! are rendered again after [`SAMPLE_INTERVAL`].
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, select_all};
+use futures_util::future::{BoxFuture, join_all, select_all};
+use maud::{Markup, html};
 use parking_lot::Mutex;
 
 use crate::env::timeout;
 use crate::http::explain;
 use crate::model::why::{Subject, Verdict, Why};
-use crate::model::{Access, Allocation, Index, Members, Node, Timestamp};
+use crate::model::{Access, Allocation, Index, Members, Node, NodeStatus, Timestamp};
 use crate::rpc::{ApiError, Body, NodeRequest, NodeResponse, Query, QueryResponse, Read};
 
 use super::Ui;
@@ -126,6 +128,30 @@ impl Source {
         }
     }
 
+    /// The nodes that are not down; `None` if the viewer may not see them.
+    pub(super) async fn live_nodes(&self) -> Option<Vec<Arc<Node>>> {
+        let Body::Nodes(mut nodes) = self.read(Read::Nodes).await.ok()?.body else {
+            return None;
+        };
+        nodes.retain(|node| node.status != NodeStatus::Down);
+        Some(nodes)
+    }
+
+    /// Sends a request to several clients. Returns their responses, and a note if some are missing.
+    pub(super) async fn request_all(
+        &self,
+        nodes: &[Arc<Node>],
+        request: &NodeRequest,
+    ) -> (Vec<NodeResponse>, Markup) {
+        let asked = nodes.iter().map(|node| self.request(node, request.clone()));
+        let responses: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+        let missing = nodes.len() - responses.len();
+        let note = html! {
+            @if missing > 0 { p.warning { "Figures of " (missing) " of " (nodes.len()) " clients are missing." } }
+        };
+        (responses, note)
+    }
+
     /// Explains the state of `subject`, with details from the clients.
     ///
     /// An explanation contains ages and may depend on any object in the cluster. While there is a
@@ -147,7 +173,7 @@ impl Source {
     }
 
     /// The node of an allocation, if it is still registered.
-    pub(super) async fn node_of(&self, alloc: &Allocation) -> Option<std::sync::Arc<Node>> {
+    pub(super) async fn node_of(&self, alloc: &Allocation) -> Option<Arc<Node>> {
         match self.read(Read::Node(alloc.node_id)).await {
             Ok(QueryResponse {
                 body: Body::Node(node),

@@ -3,7 +3,8 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::support::{Agent, docker, engine, eventually};
+use crate::networks::{WITHOUT_DOCKER, get, own_machine, sh};
+use crate::support::{Agent, docker, engine, eventually, example};
 
 const JOB: &str = r#"
 job "mesh" {
@@ -138,4 +139,117 @@ fn tasks_reach_a_service_through_proxies() {
     let proxy = &job["TaskGroups"][1]["Tasks"][1];
     assert_eq!(proxy["Kind"], "connect-proxy:app");
     agent.end("mesh");
+}
+
+#[test]
+fn a_transparent_proxy_needs_no_upstreams_and_is_the_only_way_in() {
+    if !engine() {
+        return;
+    }
+    let agent = Agent::start();
+    agent.submit(&example("transparent-proxy.nomad.hcl"));
+    let [cache, visitor] = ["cache", "visitor"].map(|group| {
+        let runs =
+            |a: &serde_json::Value| a["TaskGroup"] == group && a["ClientStatus"] == "running";
+        agent.alloc("transparent", group, runs)["ID"]
+            .as_str()
+            .unwrap()
+            .to_string()
+    });
+    eventually("the cache counts visits", || {
+        agent
+            .stdout_files(&visitor, "visit")
+            .contains("1\n2\n")
+            .then_some(())
+    });
+    let address = agent.api(&format!("/v1/allocation/{cache}"))["NetworkStatus"]["Address"].take();
+    let direct = format!("redis-cli -h {address} ping 2>&1 || true");
+    let answer = docker(&["exec", &format!("visit-{visitor}"), "sh", "-c", &direct]);
+    assert!(answer.contains("Connection refused"), "{answer}");
+    for service in ["cache", "visitor"] {
+        eventually("the page shows the pair", || {
+            agent
+                .page(&format!("/ui/services/{service}"))
+                .contains("Time to connect visitor cache ")
+                .then_some(())
+        });
+    }
+    agent.end("transparent");
+}
+
+const GATEWAY: &str = r#"
+job "hosts" {
+  group "web" {
+    network {
+      mode = "bridge"
+    }
+    service {
+      name = "web"
+      port = "8080"
+      connect {
+        sidecar_service {}
+      }
+    }
+    task "web" {
+      driver = "raw_exec"
+      config {
+        command = "busybox"
+        args    = ["httpd", "-f", "-p", "8080", "-h", "/etc"]
+      }
+    }
+  }
+
+  group "entry" {
+    network {
+      mode = "bridge"
+      port "in" {
+        static = 9000
+      }
+    }
+    service {
+      name = "entry"
+      connect {
+        gateway {
+          ingress {
+            listener {
+              port     = 9000
+              protocol = "http"
+              service {
+                name  = "web"
+                hosts = ["www.shop.example"]
+              }
+              service {
+                name  = "absent"
+                hosts = ["*.shop.example"]
+              }
+              service {
+                name = "unnamed"
+              }
+            }
+          }
+        }
+      }
+    }
+  }
+}
+"#;
+
+#[test]
+fn a_gateway_routes_by_host_on_a_node_without_docker() {
+    if !own_machine() {
+        return;
+    }
+    let agent = Agent::configured(WITHOUT_DOCKER, "");
+    agent.submit(GATEWAY);
+    for (host, status) in [
+        ("www.shop.example:9000", "200"),
+        ("api.shop.example", "503"),
+        ("unnamed.ingress.consul", "503"),
+        ("other.example", "404"),
+    ] {
+        let options = format!("-H 'Host: {host}' -o /dev/null -w '%{{http_code}}' || true");
+        let request = format!("{} {options}", get("127.0.0.1:9000"));
+        eventually(host, || sh(&request).filter(|found| found == status));
+    }
+    agent.end("hosts");
 }

@@ -185,6 +185,20 @@ impl Agent {
         serde_json::from_str(&self.ok(&["operator", "api", path])).unwrap()
     }
 
+    /// The text of a page of the web UI, with one space between all words.
+    pub fn page(&self, path: &str) -> String {
+        let url = format!("{}{path}", self.address);
+        let ran = Command::new("curl").args(["-s", &url]).output().unwrap();
+        let html = String::from_utf8(ran.stdout).unwrap();
+        let texts = html
+            .split('<')
+            .filter_map(|part| Some(part.split_once('>')?.1));
+        texts
+            .flat_map(str::split_whitespace)
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+
     /// Runs a job, and waits for its deployment.
     pub fn job(&self, text: &str) {
         std::fs::write(self.path("job.hcl"), text).unwrap();

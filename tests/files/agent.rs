@@ -114,6 +114,19 @@ impl Agent {
         out
     }
 
+    /// The HTML of a page of the web UI.
+    pub fn page(&self, path: &str) -> String {
+        let url = format!("{}{path}", self.address);
+        let token = format!(
+            "X-Nomad-Token: {}",
+            self.token.as_deref().unwrap_or_default()
+        );
+        let ran = Command::new("curl")
+            .args(["-s", "-H", &token, &url])
+            .output();
+        String::from_utf8(ran.unwrap().stdout).unwrap()
+    }
+
     /// The output of a shell script that finds the program as `tumen`.
     pub fn shell(&self, script: &str) -> String {
         let program = PathBuf::from(env!("CARGO_BIN_EXE_tumen"));

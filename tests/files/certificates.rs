@@ -151,6 +151,12 @@ client {{
             .contains("issuer: CN=Pebble Intermediate CA")
             .then_some(())
     });
+    // Nothing listens on the port of the service.
+    let page = agent.page("/ui/services/web");
+    let counts =
+        regex::Regex::new(r"days left.*>1</td><td[^>]*>([1-9]\d*)</td><td[^>]*>(\d+)<").unwrap();
+    let counts = counts.captures(&page).unwrap_or_else(|| panic!("{page}"));
+    assert_eq!(counts[1], counts[2], "all requests are errors");
     let vars = agent.eventually("the answer is removed", |agent| {
         let vars = agent.ok(&["var", "list"]);
         (!vars.contains("challenges") && zone.is_empty()).then_some(vars)

@@ -814,6 +814,8 @@ impl NodeApi for FakeNode {
                 | NodeRequest::CreateVolume(_)
                 | NodeRequest::DeleteVolume(_)
                 | NodeRequest::RenewIdentity
+                | NodeRequest::RouteTraffic
+                | NodeRequest::PeerTraffic(_)
                 | NodeRequest::Redirect(_) => NodeResponse::Done,
                 NodeRequest::Identity => NodeResponse::Identity("{}".to_string()),
                 NodeRequest::Tree { .. } | NodeRequest::ReadPart { .. } => {

@@ -19,7 +19,7 @@ use tokio::sync::{OwnedMutexGuard, mpsc};
 use super::bridge::{Bridge, Member};
 use super::cni::{Attachment, Cni};
 use super::program::Programs;
-use super::{NetworkOptions, namespace, resolver};
+use super::{NetworkOptions, namespace, resolver, transparent};
 use crate::client::driver::{NetworkSpec, NodeFacts, SharedNetwork};
 use crate::env::Clock;
 use crate::model::node::{CNI_ATTRIBUTE, NFTABLES_ATTRIBUTE};
@@ -139,6 +139,7 @@ impl HostNetworks {
                 self.create(alloc, wanted, bare).await?
             }
         };
+        transparent::install(&self.programs, alloc, &network.namespace).await?;
         Ok(network)
     }
 

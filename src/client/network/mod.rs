@@ -16,6 +16,7 @@ pub(super) mod namespace;
 mod program;
 pub(super) mod resolver;
 mod rules;
+mod transparent;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

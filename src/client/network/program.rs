@@ -1,6 +1,7 @@
 //! Runs the programs that configure networks: `ip`, `nft` and CNI plugins.
 
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::sync::Arc;
@@ -29,6 +30,7 @@ pub(super) struct Route {
     /// A range of addresses, or `default`.
     pub(super) dst: String,
     pub(super) dev: String,
+    pub(super) gateway: Option<IpAddr>,
 }
 
 /// Finds a program in directories that are separated by colons.

@@ -1,6 +1,6 @@
 //! The file that tells a sidecar proxy its certificate, and where the instances of other services are.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::evaluate::Evaluated;
@@ -10,9 +10,10 @@ use super::source::unknown;
 use crate::client::template::{Data, Dependency, Instance};
 use crate::model::address::join_host_port;
 use crate::model::connect::{
-    MeshService, PROXY_DRIVER, ProxySettings, UpstreamSettings, proxy_service,
+    MeshService, PROXY_DRIVER, PROXY_SUFFIX, ProxySettings, UpstreamSettings, proxy_service,
 };
 use crate::model::driver_config::{DriverConfig, Upstream};
+use crate::model::failpoints::Failpoint;
 use crate::model::job::Task;
 use crate::model::template::{ChangeMode, Template};
 use crate::model::{AllocId, ConfigValue};
@@ -88,9 +89,16 @@ impl TemplateFile {
                 upstreams.push(UpstreamSettings {
                     bind: join_host_port(&upstream.address, upstream.port),
                     instances: choose(instances, &upstream.datacenter, &datacenter),
+                    hosts: upstream.hosts.clone(),
+                    http2: upstream.http2,
                     service,
                 });
             }
+        }
+        if config.transparent.is_some()
+            && let Some(Data::Service(proxies)) = self.read(Dependency::Proxies, context).as_deref()
+        {
+            upstreams.extend(all_services(proxies, &datacenter));
         }
         let (Some(Data::Certificate(Some(identity))), Some(Data::Sources(sources))) =
             (identity.as_deref(), sources.as_deref())
@@ -109,6 +117,7 @@ impl TemplateFile {
             sources: sources.clone(),
             exposed: config.exposed,
             metrics: config.metrics,
+            outbound_port: config.transparent.map_or(0, |own| own.outbound_port),
         };
         let text = serde_json::to_vec_pretty(&settings).map_err(|error| error.to_string())?;
         Ok(Some(Evaluated {
@@ -129,6 +138,31 @@ impl TemplateFile {
     }
 }
 
+/// The upstreams of a transparent proxy.
+fn all_services(proxies: &[Instance], datacenter: &str) -> Vec<UpstreamSettings> {
+    let mut services: BTreeMap<MeshService, Vec<Instance>> = BTreeMap::new();
+    for proxy in proxies {
+        let name = proxy
+            .name
+            .strip_suffix(PROXY_SUFFIX)
+            .unwrap_or(&proxy.name)
+            .to_string();
+        let service = MeshService {
+            namespace: proxy.namespace.clone(),
+            name,
+        };
+        services.entry(service).or_default().push(proxy.clone());
+    }
+    let upstream = |(service, instances): (_, Vec<_>)| UpstreamSettings {
+        service,
+        bind: String::new(),
+        instances: choose(&instances, "", datacenter),
+        hosts: Vec::new(),
+        http2: false,
+    };
+    services.into_iter().map(upstream).collect()
+}
+
 fn destination(upstream: &Upstream, context: &FileContext) -> MeshService {
     let namespace = match upstream.namespace.as_str() {
         "" => &context.namespace,
@@ -146,7 +180,7 @@ fn choose(instances: &[Instance], wanted: &str, own: &str) -> Vec<String> {
     let within = |datacenter: &str| {
         let mut working: Vec<String> = instances
             .iter()
-            .filter(|one| one.status != "critical")
+            .filter(|one| one.status != "critical" || Failpoint::UnhealthyUpstream.is_active())
             .filter(|one| datacenter.is_empty() || one.datacenter == datacenter)
             .map(|one| join_host_port(&one.address, one.port))
             .collect();

@@ -12,7 +12,7 @@ use crate::client::template::{Data, Dependency, Instance, NodeInfo, ServiceSumma
 use crate::client::vault::{Vault, VaultSession};
 use crate::env::{Env, TaskSet, tls};
 use crate::model::access::TaskCaller;
-use crate::model::connect::{CertificateRequest, ProxyIdentity};
+use crate::model::connect::{CertificateRequest, PROXY_SUFFIX, ProxyIdentity};
 use crate::model::failpoints::Failpoint;
 use crate::model::identity::TokenRequest;
 use crate::model::{AllocId, Caller, Index, Node, ServiceRegistration, Timestamp, VariableMeta};
@@ -45,6 +45,8 @@ impl TaskReads {
     pub(super) fn watch(&self, key: Dependency) -> WatchedValue {
         let caller = match &self.vault {
             Some(vault) if key.is_in_vault() => Some(vault.task().clone()),
+            // Read once for the whole node.
+            _ if key == Dependency::Proxies => None,
             _ => self.caller.clone(),
         };
         self.values.watch((caller, key))
@@ -236,6 +238,7 @@ fn read_of(key: &Dependency) -> Option<Read> {
             namespace: all(namespace),
         },
         Dependency::Nodes => Read::Nodes,
+        Dependency::Proxies => Read::Services { namespace: None },
         Dependency::Sources(service) => Read::Sources(service.clone()),
         // The renderer reads files, and the others have requests of their own.
         Dependency::File { .. }
@@ -263,6 +266,7 @@ pub(super) fn nomad_name(key: &Dependency) -> String {
         Dependency::Token { identity, .. } => format!("identity({identity})"),
         Dependency::Certificate { task, .. } => format!("connect.certificate({task})"),
         Dependency::Sources(service) => format!("connect.intentions({})", service.name),
+        Dependency::Proxies => "connect.proxies".to_string(),
         Dependency::VaultToken => "vault.token".to_string(),
         Dependency::VaultSecret { path, .. } => format!("vault.read({path})"),
         Dependency::VaultNames { path } => format!("vault.list({path})"),
@@ -286,6 +290,12 @@ fn value_of(key: &Dependency, body: Body) -> Option<Data> {
         })),
         (_, Body::Variables(found)) => Data::Variables(found.iter().map(variable).collect()),
         (Dependency::Services { .. }, Body::Services(found)) => Data::Services(summaries(found)),
+        (Dependency::Proxies, Body::Services(found)) => {
+            let proxies = found
+                .into_iter()
+                .filter(|one| one.name.ends_with(PROXY_SUFFIX));
+            Data::Service(proxies.map(instance).collect())
+        }
         (_, Body::Services(found)) => Data::Service(found.into_iter().map(instance).collect()),
         (_, Body::Sources(found)) => Data::Sources(found),
         (_, Body::Nodes(found)) => Data::Nodes(found.iter().map(|n| node(n)).collect()),

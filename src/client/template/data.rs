@@ -34,6 +34,8 @@ pub enum Dependency {
     Certificate { alloc: AllocId, task: String },
     /// The services that may connect to this one; no template can read it. → [`Data::Sources`]
     Sources(MeshService),
+    /// The instances of all sidecar proxies; no template can read it. → [`Data::Service`]
+    Proxies,
     /// The Vault token of the task; no template can read it. → [`Data::Token`]
     VaultToken,
     /// A secret in Vault. With `parameters`, each `key=value`, it is the result of a write. →
@@ -59,6 +61,7 @@ impl Dependency {
             | Self::File { .. }
             | Self::Token { .. }
             | Self::Certificate { .. }
+            | Self::Proxies
             | Self::Sources(_) => false,
         }
     }
@@ -82,6 +85,7 @@ impl fmt::Display for Dependency {
             Self::Token { identity, .. } => write!(f, "token of the identity `{identity}`"),
             Self::Certificate { task, .. } => write!(f, "certificate of the proxy `{task}`"),
             Self::Sources(service) => write!(f, "intentions for service `{}`", service.name),
+            Self::Proxies => f.write_str("list of proxies"),
             Self::VaultToken => f.write_str("Vault token"),
             Self::VaultSecret { path, .. } => write!(f, "Vault secret `{path}`"),
             Self::VaultNames { path } => write!(f, "Vault secrets below `{path}`"),

@@ -30,7 +30,7 @@ pub use files::{original_file_limit, raise_file_limit, set_file_limit};
 pub use host::{RealHost, interfaces, quick_facts};
 pub use memory_dir::remove_tree;
 pub use mounts::{MountEntry, own_mounts};
-pub use net::RealNet;
+pub use net::{RealNet, listen_redirected};
 pub use priority::{
     raise_network_thread_priority, raise_priority, reset_priority, reset_thread_priority,
 };

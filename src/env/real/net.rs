@@ -82,6 +82,30 @@ impl Listener for TcpListener {
     }
 }
 
+/// Listens for connections that the packet filter redirects. The listener returns the address that each
+/// was meant for, instead of that of its peer.
+pub async fn listen_redirected(addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
+    Ok(Box::new(Redirected(TcpListener::bind(addr).await?)))
+}
+
+struct Redirected(TcpListener);
+
+impl Listener for Redirected {
+    fn accept(&self) -> BoxFuture<'_, io::Result<(Conn, SocketAddr)>> {
+        async move {
+            let (stream, _) = self.0.accept().await?;
+            stream.set_nodelay(true)?;
+            let destination = rustix::net::sockopt::ip_original_dst(&stream)?;
+            Ok((Box::new(stream) as Conn, destination.into()))
+        }
+        .boxed()
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+}
+
 impl Datagram for UdpSocket {
     fn send_to<'a>(&'a self, bytes: &'a [u8], to: SocketAddr) -> BoxFuture<'a, io::Result<()>> {
         async move { UdpSocket::send_to(self, bytes, to).await.map(|_| ()) }.boxed()

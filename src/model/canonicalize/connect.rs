@@ -19,6 +19,8 @@ const MEMORY_MB: i64 = 128;
 const LOOPBACK: &str = "127.0.0.1";
 /// How often the agent checks that a proxy accepts connections.
 const CHECK_INTERVAL: Nanos = Nanos(10_000_000_000);
+/// Where a transparent proxy takes the connections of tasks, as in Nomad.
+const OUTBOUND_PORT: i64 = 15001;
 /// The only setting of Envoy that has an effect: where the proxy serves its metrics.
 const METRICS: &str = "envoy_prometheus_bind_addr";
 
@@ -54,12 +56,22 @@ fn string(value: &Option<String>) -> ConfigValue {
     ConfigValue::String(value.clone().unwrap_or_default())
 }
 
+fn strings<T: ToString>(items: impl IntoIterator<Item = T>) -> ConfigValue {
+    ConfigValue::List(
+        items
+            .into_iter()
+            .map(|item| ConfigValue::String(item.to_string()))
+            .collect(),
+    )
+}
+
 /// A map without empty values.
 fn map(entries: Vec<(&str, ConfigValue)>) -> ConfigValue {
     let is_empty = |value: &ConfigValue| match value {
         ConfigValue::String(text) => text.is_empty(),
         ConfigValue::List(items) => items.is_empty(),
         ConfigValue::Bool(flag) => !flag,
+        ConfigValue::Null => true,
         _ => false,
     };
     let entries = entries.into_iter().filter(|(_, value)| !is_empty(value));
@@ -123,6 +135,7 @@ impl Proxy<'_> {
         let label = self.port_label(network, sidecar);
         let proxy = sidecar.proxy.clone().unwrap_or_default();
         self.warn_about_envoy(&proxy);
+        let transparent = self.transparent(group, &proxy, &label);
         let registration = ServiceDraft {
             name: Some(proxy_service(self.name())),
             port: Some(label.clone()),
@@ -135,7 +148,7 @@ impl Proxy<'_> {
         let task = TaskDraft {
             name: Some(format!("connect-proxy-{}", self.name())),
             kind: Some(format!("{PROXY_KIND}{}", self.name())),
-            config: Some(self.sidecar_config(&proxy, &label)),
+            config: Some(self.sidecar_config(&proxy, &label, transparent)),
             services: Some(vec![registration]),
             // Tasks may connect as soon as they start.
             lifecycle: Some(LifecycleDraft {
@@ -158,7 +171,7 @@ impl Proxy<'_> {
         let secured = secured.is_some_and(|tls| tls.enabled == Some(true));
         self.diag.unsupported(self.at, secured, "tls of a gateway");
         let listeners = ingress.listeners.iter().flatten();
-        let listeners: Vec<_> = listeners.map(|one| self.listener(one)).collect();
+        let listeners: Vec<_> = listeners.flat_map(|one| self.listener(one)).collect();
         let task = TaskDraft {
             name: Some(format!("connect-ingress-{}", self.name())),
             kind: Some(format!("{GATEWAY_KIND}{}", self.name())),
@@ -172,23 +185,52 @@ impl Proxy<'_> {
         self.add_task(group, task);
     }
 
-    /// A listener of a gateway is an upstream that others can reach, too.
-    fn listener(&mut self, listener: &ListenerDraft) -> ConfigValue {
-        let services: Vec<_> = listener.services.iter().flatten().collect();
-        let chooses = services.iter().any(|service| {
-            let hosts = service.hosts.iter().flatten();
-            service.tls.is_some() || hosts.clone().any(|host| host != "*")
-        });
-        let text = "a gateway's listener for several services or certain hosts";
-        self.diag
-            .unsupported(self.at, services.len() != 1 || chooses, text);
-        let destination = services.first().and_then(|service| service.name.clone());
-        self.upstream(&UpstreamDraft {
-            destination_name: destination,
-            local_bind_address: Some("0.0.0.0".to_string()),
-            local_bind_port: listener.port,
-            ..UpstreamDraft::default()
-        })
+    /// Each service of a gateway's listener is an upstream that others can reach, too.
+    fn listener(&mut self, listener: &ListenerDraft) -> Vec<ConfigValue> {
+        let services = listener.services.as_deref().unwrap_or_default();
+        let mut all_hosts = services
+            .iter()
+            .flat_map(|service| service.hosts.iter().flatten());
+        let by_host = services.len() > 1 || all_hosts.any(|host| host != "*");
+        let protocol = listener.protocol.as_deref().unwrap_or_default();
+        if services.is_empty() || (by_host && !["http", "http2", "grpc"].contains(&protocol)) {
+            self.error(
+                "a gateway's listener needs one service, or for several and for hosts the \
+                        protocol http, http2 or grpc"
+                    .into(),
+            );
+        }
+        let mut upstreams = Vec::new();
+        for service in services {
+            let name = service.name.as_deref().unwrap_or_default();
+            self.diag
+                .unsupported(self.at, service.tls.is_some(), "tls of a gateway");
+            self.diag
+                .unsupported(self.at, name == "*", "the service \"*\" of a gateway");
+            if service.request_headers.is_some() || service.response_headers.is_some() {
+                self.diag.warn(
+                    self.at,
+                    format!("the gateway changes no headers for service {name:?}"),
+                );
+            }
+            let mut options = self.upstream(&UpstreamDraft {
+                destination_name: service.name.clone(),
+                local_bind_address: Some("0.0.0.0".to_string()),
+                local_bind_port: listener.port,
+                ..UpstreamDraft::default()
+            });
+            if by_host {
+                let hosts = service.hosts.clone().filter(|hosts| !hosts.is_empty());
+                let hosts = hosts.unwrap_or_else(|| vec![format!("{name}.ingress.*")]);
+                options.push((
+                    "hosts",
+                    strings(hosts.iter().map(|host| host.to_lowercase())),
+                ));
+                options.push(("http2", ConfigValue::Bool(protocol != "http")));
+            }
+            upstreams.push(map(options));
+        }
+        upstreams
     }
 
     /// Adds the task, with what all proxies have in common.
@@ -234,8 +276,64 @@ impl Proxy<'_> {
         label
     }
 
+    /// The options for `transparent_proxy`. `label`: that of the proxy's own port.
+    fn transparent(&mut self, group: &GroupDraft, proxy: &ProxyDraft, label: &str) -> ConfigValue {
+        let Some(own) = &proxy.transparent_proxy else {
+            return ConfigValue::Null;
+        };
+        if group
+            .services
+            .iter()
+            .flatten()
+            .filter(|service| service.connect.is_some())
+            .count()
+            > 1
+        {
+            self.error("a group with a transparent_proxy can have only one connect block".into());
+        }
+        let networks = group.networks.iter().flatten();
+        let ports = networks.flat_map(|network| [&network.reserved_ports, &network.dynamic_ports]);
+        let labels: Vec<_> = ports
+            .flatten()
+            .flatten()
+            .flat_map(|port| &port.label)
+            .collect();
+        let mut open = own.exclude_inbound_ports.clone().unwrap_or_default();
+        for port in &open {
+            if port.parse::<u16>().is_err() && !labels.contains(&port) {
+                self.error(format!(
+                    "exclude_inbound_ports: the group has no port {port:?}"
+                ));
+            }
+        }
+        open.push(label.to_string());
+        open.extend(exposed(proxy).filter_map(|path| text(&path.listener_port)));
+        let port = own.outbound_port.filter(|port| *port != 0);
+        map(vec![
+            (
+                "outbound_port",
+                ConfigValue::Int(port.unwrap_or(OUTBOUND_PORT)),
+            ),
+            ("exclude_inbound_ports", strings(open)),
+            (
+                "exclude_outbound_ports",
+                strings(own.exclude_outbound_ports.iter().flatten()),
+            ),
+            (
+                "exclude_outbound_cidrs",
+                strings(own.exclude_outbound_cidrs.iter().flatten()),
+            ),
+            ("exclude_uids", strings(own.exclude_uids.iter().flatten())),
+        ])
+    }
+
     /// The options of the driver.
-    fn sidecar_config(&mut self, proxy: &ProxyDraft, label: &str) -> ConfigValue {
+    fn sidecar_config(
+        &mut self,
+        proxy: &ProxyDraft,
+        label: &str,
+        transparent: ConfigValue,
+    ) -> ConfigValue {
         let local_port = match proxy.local_service_port.filter(|port| *port != 0) {
             Some(port) => Some(port.to_string()),
             None => text(&self.service.port).map(|port| port_value(&port)),
@@ -243,10 +341,7 @@ impl Proxy<'_> {
         let host = text(&proxy.local_service_address).unwrap_or_else(|| LOOPBACK.to_string());
         let local_service = local_port.map(|port| join_host_port(&host, &port));
         let upstreams = proxy.upstreams.iter().flatten();
-        let upstreams = upstreams.map(|one| self.upstream(one)).collect();
-        let exposed = [&proxy.expose, &proxy.expose_config].into_iter().flatten();
-        let exposed = exposed.flat_map(|expose| [&expose.path, &expose.paths]);
-        let exposed = exposed.flatten().flatten();
+        let upstreams = upstreams.map(|one| map(self.upstream(one))).collect();
         let metrics = proxy.config.as_ref().and_then(|config| config.get(METRICS));
         map(vec![
             ("service", string(&self.service.name)),
@@ -255,13 +350,14 @@ impl Proxy<'_> {
             ("upstream", ConfigValue::List(upstreams)),
             (
                 "expose",
-                ConfigValue::List(exposed.map(exposed_path).collect()),
+                ConfigValue::List(exposed(proxy).map(exposed_path).collect()),
             ),
             ("metrics", metrics.cloned().unwrap_or(string(&None))),
+            ("transparent_proxy", transparent),
         ])
     }
 
-    fn upstream(&mut self, upstream: &UpstreamDraft) -> ConfigValue {
+    fn upstream(&mut self, upstream: &UpstreamDraft) -> Vec<(&'static str, ConfigValue)> {
         let name = upstream.destination_name.as_deref().unwrap_or("");
         let kind = upstream.destination_type.as_deref().unwrap_or("");
         for (present, what) in [
@@ -288,13 +384,13 @@ impl Proxy<'_> {
             self.error(text);
         }
         let address = text(&upstream.local_bind_address).unwrap_or_else(|| LOOPBACK.to_string());
-        map(vec![
+        vec![
             ("destination", string(&upstream.destination_name)),
             ("namespace", string(&upstream.destination_namespace)),
             ("datacenter", string(&upstream.datacenter)),
             ("address", ConfigValue::String(address)),
             ("port", ConfigValue::Int(port)),
-        ])
+        ]
     }
 
     /// Names the settings that only Envoy has.
@@ -302,6 +398,7 @@ impl Proxy<'_> {
         let task = self.connect.sidecar_task.clone().unwrap_or_default();
         let SidecarTaskDraft { config, env, .. } = &task;
         let upstreams = proxy.upstreams.iter().flatten();
+        let transparent = proxy.transparent_proxy.clone().unwrap_or_default();
         let mut unused = Vec::new();
         for (used, what) in [
             (text(&task.driver).is_some(), "sidecar_task.driver"),
@@ -315,6 +412,8 @@ impl Proxy<'_> {
                 "sidecar_task.kill_signal",
             ),
             (has_settings(&proxy.config), "proxy.config"),
+            (text(&transparent.uid).is_some(), "transparent_proxy.uid"),
+            (transparent.no_dns == Some(true), "transparent_proxy.no_dns"),
             (
                 upstreams.clone().any(|one| has_settings(&one.config)),
                 "upstreams.config",
@@ -357,6 +456,14 @@ fn check() -> CheckDraft {
         timeout: Some(CHECK_INTERVAL),
         ..CheckDraft::default()
     }
+}
+
+fn exposed(proxy: &ProxyDraft) -> impl Iterator<Item = &ExposePathDraft> {
+    let blocks = [&proxy.expose, &proxy.expose_config].into_iter().flatten();
+    blocks
+        .flat_map(|expose| [&expose.path, &expose.paths])
+        .flatten()
+        .flatten()
 }
 
 fn exposed_path(exposed: &ExposePathDraft) -> ConfigValue {

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::connect;
 use crate::model::constraint::{Constraint, Operand};
 use crate::model::job::{JobSpec, TaskGroup};
+use crate::model::node::NFTABLES_ATTRIBUTE;
 use crate::model::template::ChangeMode;
 use crate::model::vault::DEFAULT_CLUSTER;
 
@@ -61,6 +63,13 @@ fn implied_by(group: &TaskGroup) -> Vec<Constraint> {
             "${attr.nomad.version}",
             Operand::Semver,
             ">= 1.4.0",
+        ));
+    }
+    if connect::transparent(group).is_some() {
+        found.push(constraint(
+            &format!("${{attr.{NFTABLES_ATTRIBUTE}}}"),
+            Operand::Equal,
+            "true",
         ));
     }
     let signals = signals_of_templates(group);

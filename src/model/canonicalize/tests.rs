@@ -263,10 +263,7 @@ fn containers_and_processes_share_a_network() {
         (network.mode, &*network.hostname),
         (NetworkMode::Bridge, "web")
     );
-    let podman = with("podman", "bridge");
-    let text = "the driver \"podman\" in a network of mode \"bridge\" is not supported by this \
-                version of Tumen";
-    assert_eq!(messages(&podman)[0], text);
+    assert_eq!(messages(&with("podman", "bridge")), Vec::<&str>::new());
 }
 
 #[test]
@@ -378,8 +375,10 @@ fn gateways_and_exposed_paths_are_options_of_the_proxy() {
     );
     let pointer = "/TaskGroups/0/Services/0/Connect/Gateway/Ingress/Listeners/0/Services/0/Hosts";
     *gateway.pointer_mut(pointer).unwrap() = json!(["shop.example"]);
-    let text = "a gateway's listener for several services or certain hosts is not supported";
-    assert!(messages(&canonical(gateway))[0].starts_with(text));
+    let protocol = pointer.replace("Services/0/Hosts", "Protocol");
+    *gateway.pointer_mut(&protocol).unwrap() = json!("tcp");
+    let text = "a gateway's listener needs one service, or for several and for hosts the protocol";
+    assert!(messages(&canonical(gateway))[0].contains(text));
 }
 
 #[test]

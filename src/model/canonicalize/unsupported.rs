@@ -6,8 +6,8 @@
 use super::{Diagnostics, ScopeRef};
 use crate::model::connect::PROXY_DRIVER;
 use crate::model::draft::{
-    CheckDraft, ConnectDraft, GatewayDraft, GroupDraft, JobDraft, NetworkDraft, ProxyDraft,
-    ServiceDraft, TaskDraft,
+    CheckDraft, ConnectDraft, GatewayDraft, GroupDraft, JobDraft, NetworkDraft, ServiceDraft,
+    TaskDraft,
 };
 
 /// Whether the text is set and not empty.
@@ -90,9 +90,6 @@ fn service(service: &ServiceDraft, shares_network: bool, at: ScopeRef<'_>, diag:
 
 /// The `connect` block of a group's service.
 fn connect(connect: &ConnectDraft, at: ScopeRef<'_>, diag: &mut Diagnostics) {
-    let proxy = connect.sidecar_service.as_ref();
-    let proxy = proxy.and_then(|sidecar| sidecar.proxy.as_ref());
-    let is_transparent = |proxy: &ProxyDraft| proxy.transparent_proxy.is_some();
     let gateway = connect.gateway.as_ref();
     let is_terminating = |gateway: &GatewayDraft| gateway.terminating.is_some();
     let is_mesh = |gateway: &GatewayDraft| gateway.mesh.is_some();
@@ -100,7 +97,6 @@ fn connect(connect: &ConnectDraft, at: ScopeRef<'_>, diag: &mut Diagnostics) {
         (connect.native == Some(true), "connect.native"),
         (gateway.is_some_and(is_terminating), "gateway.terminating"),
         (gateway.is_some_and(is_mesh), "gateway.mesh"),
-        (proxy.is_some_and(is_transparent), "transparent_proxy"),
     ] {
         diag.unsupported(at, present, what);
     }

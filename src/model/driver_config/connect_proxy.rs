@@ -1,7 +1,10 @@
 //! The options of `connect_proxy`. Jobs do not name this driver: the tasks that use it are added for
 //! `connect` blocks.
 
+use std::str::FromStr;
+
 use super::fields::Fields;
+use crate::model::address::IpRange;
 use crate::model::connect::{ExposedPath, GATEWAY_KIND, PROXY_KIND};
 
 /// The proxy beside a service of the mesh.
@@ -19,6 +22,19 @@ pub struct ConnectProxyConfig {
     pub exposed: Vec<ExposedPath>,
     /// Where the proxy serves its metrics. Empty: nowhere.
     pub metrics: String,
+    pub transparent: Option<TransparentConfig>,
+}
+
+/// Which connections of a group pass its transparent proxy.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TransparentConfig {
+    /// Where the proxy takes the connections of tasks.
+    pub outbound_port: u16,
+    /// Labels or numbers of the ports that stay open to everybody.
+    pub exclude_inbound_ports: Vec<String>,
+    pub exclude_outbound_ports: Vec<u16>,
+    pub exclude_outbound_cidrs: Vec<IpRange>,
+    pub exclude_uids: Vec<u32>,
 }
 
 /// A service that the proxy connects the tasks of its group to.
@@ -32,6 +48,9 @@ pub struct Upstream {
     /// Where the tasks connect to.
     pub address: String,
     pub port: u16,
+    /// For a gateway: patterns of the hosts whose HTTP requests it gets. Empty: whole connections.
+    pub hosts: Vec<String>,
+    pub http2: bool,
 }
 
 impl ConnectProxyConfig {
@@ -46,6 +65,8 @@ impl ConnectProxyConfig {
                 namespace: fields.text("namespace"),
                 datacenter: fields.text("datacenter"),
                 address: fields.required("address"),
+                hosts: fields.list("hosts").unwrap_or_default(),
+                http2: fields.flag("http2"),
                 port: port(fields, "port"),
             }),
             exposed: fields.blocks("expose", |fields| ExposedPath {
@@ -55,6 +76,13 @@ impl ConnectProxyConfig {
                 http2: fields.flag("http2"),
             }),
             metrics: fields.text("metrics"),
+            transparent: fields.block("transparent_proxy", |fields| TransparentConfig {
+                outbound_port: port(fields, "outbound_port"),
+                exclude_inbound_ports: parsed(fields, "exclude_inbound_ports"),
+                exclude_outbound_ports: parsed(fields, "exclude_outbound_ports"),
+                exclude_outbound_cidrs: parsed(fields, "exclude_outbound_cidrs"),
+                exclude_uids: parsed(fields, "exclude_uids"),
+            }),
         }
     }
 
@@ -67,6 +95,20 @@ impl ConnectProxyConfig {
         };
         format!("{kind}{}", self.service)
     }
+}
+
+fn parsed<T: FromStr>(fields: &mut Fields<'_>, key: &'static str) -> Vec<T> {
+    let mut values = Vec::new();
+    for text in fields.list(key).unwrap_or_default() {
+        match text.parse() {
+            Ok(value) => values.push(value),
+            Err(_) => fields.error(format!(
+                "{} has the invalid item {text:?}",
+                fields.name(key)
+            )),
+        }
+    }
+    values
 }
 
 /// A port; 0 after an error, and for a reference that is not replaced yet.

@@ -20,7 +20,7 @@ use super::connect::PROXY_DRIVER;
 use super::value::ConfigValue;
 use fields::Fields;
 
-pub use connect_proxy::{ConnectProxyConfig, Upstream};
+pub use connect_proxy::{ConnectProxyConfig, TransparentConfig, Upstream};
 pub use docker::{
     BindOptions, DeviceConfig, DockerAuth, DockerConfig, LoggingConfig, MountConfig, MountKind,
     TmpfsOptions, VolumeOptions,

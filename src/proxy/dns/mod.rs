@@ -26,7 +26,8 @@ use self::response::Missing;
 use super::catalog::Catalog;
 use super::instances::{self, Filter, Origin};
 use crate::env::{Conn, Datagram, Env, Listener, TaskSet, timeout};
-use crate::model::{MemberRecord, MemberStatus, Members, Namespace};
+use crate::model::connect::{MeshService, PROXY_SUFFIX, proxy_service};
+use crate::model::{MemberRecord, MemberStatus, Members, Namespace, ServiceRegistration};
 use crate::rpc::Gateway;
 
 /// The port that programs ask.
@@ -66,6 +67,15 @@ async fn reply(socket: &dyn Datagram, answer: Option<Vec<u8>>, to: SocketAddr) {
     if let Err(error) = socket.send_to(&answer, to).await {
         tracing::debug!(target: "dns", %to, %error, "could not send an answer");
     }
+}
+
+/// The virtual address of the service that a proxy is for.
+fn virtual_address(proxy: &ServiceRegistration) -> Option<SocketAddr> {
+    let service = MeshService {
+        namespace: proxy.namespace.to_string(),
+        name: proxy.name.strip_suffix(PROXY_SUFFIX)?.to_string(),
+    };
+    Some((service.virtual_ip(), 0).into())
 }
 
 impl NameServer {
@@ -234,7 +244,20 @@ impl NameServer {
                 name,
                 filter,
                 namespace,
-            } => self.service(name, &filter, namespace, from).await?,
+            } => {
+                self.working(&self.instances(name, namespace, from).await?, &filter)
+                    .await
+            }
+            Subject::Virtual { name, namespace } => {
+                let proxies = self
+                    .instances(proxy_service(&name), namespace, from)
+                    .await?;
+                proxies
+                    .first()
+                    .and_then(virtual_address)
+                    .into_iter()
+                    .collect()
+            }
         };
         if found.is_empty() {
             return Err(Missing::Name);
@@ -255,15 +278,14 @@ impl NameServer {
             .collect()
     }
 
-    /// The working instances of a service, nearest first. Without a namespace, it is that of the task
-    /// that asks, and if that has no such service the default one.
-    async fn service(
+    /// The instances of a service. Without a namespace, it is that of the task that asks, and if that
+    /// has no such service the default one.
+    async fn instances(
         &self,
         name: String,
-        filter: &Filter,
         namespace: Option<Namespace>,
         from: IpAddr,
-    ) -> Result<Vec<SocketAddr>, Missing> {
+    ) -> Result<Arc<[ServiceRegistration]>, Missing> {
         let namespaces = match namespace {
             Some(named) => vec![named],
             None => {
@@ -281,15 +303,18 @@ impl NameServer {
                 let known = self.catalog.instances(service).await;
                 let known = known.ok_or(Missing::Server)?;
                 if !known.is_empty() {
-                    let random = || self.env.entropy.u64();
-                    let chosen = instances::choose(&known, filter, &self.origin, random);
-                    let addresses = chosen.iter().map(|i| self.addresses(&i.address, i.port));
-                    let addresses = futures_util::future::join_all(addresses).await;
-                    return Ok(addresses.into_iter().flatten().collect());
+                    return Ok(known);
                 }
             }
         }
-        Ok(Vec::new())
+        Ok(Arc::default())
+    }
+
+    /// The addresses of the instances that work, nearest first.
+    async fn working(&self, known: &[ServiceRegistration], filter: &Filter) -> Vec<SocketAddr> {
+        let chosen = instances::choose(known, filter, &self.origin, || self.env.entropy.u64());
+        let addresses = chosen.iter().map(|i| self.addresses(&i.address, i.port));
+        futures_util::future::join_all(addresses).await.concat()
     }
 
     /// The addresses of an instance, whose own may be a name.

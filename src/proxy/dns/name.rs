@@ -29,6 +29,11 @@ pub(super) enum Subject {
         /// `None`: the namespace of whoever asks.
         namespace: Option<Namespace>,
     },
+    /// The address of a service for transparent proxies.
+    Virtual {
+        name: String,
+        namespace: Option<Namespace>,
+    },
     Node {
         name: String,
         datacenter: Option<String>,
@@ -95,7 +100,14 @@ fn in_zone(labels: &[String]) -> Option<Subject> {
     let kinds = ["service", "node", ADDRESSES];
     let at = labels
         .iter()
-        .rposition(|label| kinds.iter().any(|kind| is(label, kind)))?;
+        .rposition(|label| kinds.iter().any(|kind| is(label, kind)));
+    if let (None, [name, kind, scope @ ..]) = (at, labels)
+        && is(kind, "virtual")
+    {
+        let (name, namespace) = (name.clone(), Scope::parse(scope)?.namespace);
+        return Some(Subject::Virtual { name, namespace });
+    }
+    let at = at?;
     let (subject, scope) = (&labels[..at], &labels[at + 1..]);
     let (name, before) = subject.split_last()?;
     if is(&labels[at], "service") {

@@ -1,4 +1,5 @@
-//! The HTTP servers of a proxy: paths of a service that everybody can reach, and metrics.
+//! The HTTP servers of a proxy: paths of a service that everybody can reach, the hosts of a gateway,
+//! and metrics.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,9 +10,9 @@ use hyper::header::CONTENT_TYPE;
 
 use super::{LOOPBACK, Proxy};
 use crate::env::{Conn, TaskSet, prometheus};
-use crate::model::connect::{ExposedPath, MeshService};
-use crate::proxy::balance::Targets;
-use crate::proxy::http_server::{self, Client, host_of, text};
+use crate::model::connect::{MeshService, UpstreamSettings};
+use crate::model::glob;
+use crate::proxy::http_server::{self, Client, host_of, text, without_port};
 use crate::proxy::routes::{Backend, Protocol, Target};
 
 impl Proxy {
@@ -33,7 +34,8 @@ impl Proxy {
                 let Some(exposed) = exposed else {
                     return text(StatusCode::NOT_FOUND, "this path is not exposed\n");
                 };
-                let backend = backend(&settings.service, exposed);
+                let local = format!("{LOOPBACK}:{}", exposed.local_port);
+                let backend = backend(&settings.service, vec![local], exposed.http2);
                 let host = host_of(&request).unwrap_or_else(|| LOOPBACK.to_string());
                 let client = Client {
                     addr: from,
@@ -41,6 +43,39 @@ impl Proxy {
                 };
                 let response = proxy.forwarder.forward(&backend, request, &host, client);
                 response.await
+            }
+        };
+        if let Err(error) = http_server::serve(&self.env, conn, tasks, respond).await {
+            tracing::debug!(target: "connect_proxy", %from, %error, "a request failed");
+        }
+    }
+
+    /// Passes each request on to the upstream with the most specific pattern for its host. `first`: the
+    /// position of an upstream of the port.
+    pub(super) async fn serve_hosts(
+        self: &Arc<Self>,
+        conn: Conn,
+        from: SocketAddr,
+        first: usize,
+        tasks: &TaskSet,
+    ) {
+        let respond = |request| {
+            let proxy = self.clone();
+            async move {
+                let (current, host) = (
+                    proxy.settings.current(),
+                    host_of(&request).unwrap_or_default(),
+                );
+                let Some(at) = upstream_for(&current.settings.upstreams, first, &host) else {
+                    return text(StatusCode::NOT_FOUND, "no service has this host\n");
+                };
+                let client = Client {
+                    addr: from,
+                    is_secure: false,
+                };
+                proxy.gateways[&at]
+                    .forward(&current.backends[at], request, &host, client)
+                    .await
             }
         };
         if let Err(error) = http_server::serve(&self.env, conn, tasks, respond).await {
@@ -61,15 +96,31 @@ impl Proxy {
     }
 }
 
-fn backend(service: &MeshService, exposed: &ExposedPath) -> Backend {
+fn upstream_for(upstreams: &[UpstreamSettings], first: usize, host: &str) -> Option<usize> {
+    let here = upstreams
+        .iter()
+        .enumerate()
+        .filter(|(_, one)| one.bind == upstreams[first].bind);
+    let patterns = here.flat_map(|(at, one)| one.hosts.iter().map(move |pattern| (at, pattern)));
+    let matching =
+        patterns.filter(|(_, pattern)| glob(pattern, host) || glob(pattern, without_port(host)));
+    Some(
+        matching
+            .max_by_key(|(_, pattern)| (!pattern.contains('*'), pattern.len()))?
+            .0,
+    )
+}
+
+pub(super) fn backend(service: &MeshService, addresses: Vec<String>, http2: bool) -> Backend {
+    let target = |address| Target {
+        address,
+        id: String::new(),
+    };
     Backend {
         namespace: service.namespace.as_str().into(),
         service: service.name.clone(),
-        targets: Targets::from_iter([Target {
-            address: format!("{LOOPBACK}:{}", exposed.local_port),
-            id: String::new(),
-        }]),
-        protocol: if exposed.http2 {
+        targets: addresses.into_iter().map(target).collect(),
+        protocol: if http2 {
             Protocol::H2c
         } else {
             Protocol::Http1

@@ -3,7 +3,8 @@
 //! It runs in the network of an allocation. For each upstream it listens on a loopback address, and
 //! connects tasks to the proxy of one of its instances. Other proxies reach the service through a port
 //! of its own. Both ends of such a connection prove with certificates for which service they are. A
-//! gateway has upstreams that others can reach, and no service of its own.
+//! gateway has upstreams that others can reach, and no service of its own. A transparent proxy also
+//! takes the connections to the virtual addresses of all services.
 //!
 //! The agent keeps the [settings] up to date. Without an agent, the last ones stay in effect.
 
@@ -11,8 +12,10 @@ mod http;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod traffic;
+mod upstream;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -22,10 +25,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::copy_bidirectional_with_sizes;
-use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_util::sync::CancellationToken;
 
 use self::settings::{Current, SettingsFile};
+use self::traffic::Direction;
+use self::upstream::Upstream;
 use super::balance::Balancer;
 use super::connector::Direct;
 use super::forward::Forwarder;
@@ -78,6 +82,7 @@ fn run(env: &Env, args: &[OsString]) -> Result<(), String> {
         // Ports below 1024 need the rights of the agent.
         real::become_user(*user, *group).map_err(|error| error.to_string())?;
         start(env, settings, listeners, &tasks);
+        tasks.spawn_cancellable("traffic", traffic::report(env.clone()));
         tasks.wait_all().await;
         Ok(())
     })
@@ -90,6 +95,10 @@ enum Purpose {
     Service,
     /// To reach an instance of the upstream at this position.
     Upstream(usize),
+    /// To reach, by the host in each request, one of the upstreams that share a port with this one.
+    Hosts(usize),
+    /// To reach the service that has a virtual address.
+    Redirected,
     /// To reach the exposed paths of this port.
     Exposed(u16),
     Metrics,
@@ -108,8 +117,15 @@ impl Listeners {
         };
         let mut wanted = Vec::new();
         for (at, upstream) in settings.upstreams.iter().enumerate() {
+            if upstream.bind.is_empty() {
+                continue;
+            }
             let addr = parse(&upstream.bind)?;
-            wanted.push((Purpose::Upstream(at), addr));
+            if upstream.hosts.is_empty() {
+                wanted.push((Purpose::Upstream(at), addr));
+            } else if !wanted.iter().any(|(_, taken)| *taken == addr) {
+                wanted.push((Purpose::Hosts(at), addr));
+            }
             tracing::info!(
                 target: "connect_proxy", service = %upstream.service, %addr, "forwarding connections"
             );
@@ -127,9 +143,18 @@ impl Listeners {
         if !settings.metrics.is_empty() {
             wanted.push((Purpose::Metrics, parse(&settings.metrics)?));
         }
+        if settings.outbound_port != 0 {
+            wanted.push((
+                Purpose::Redirected,
+                (Ipv4Addr::LOCALHOST, settings.outbound_port).into(),
+            ));
+        }
         let mut listeners = Vec::new();
         for (purpose, addr) in wanted {
-            let opened = env.net.listen(addr).await;
+            let opened = match purpose {
+                Purpose::Redirected => real::listen_redirected(addr).await,
+                _ => env.net.listen(addr).await,
+            };
             let opened = opened.map_err(|error| format!("could not listen on {addr}: {error}"))?;
             listeners.push((purpose, opened));
         }
@@ -139,13 +164,27 @@ impl Listeners {
 
 /// Serves all connections, in `tasks`.
 fn start(env: &Env, settings: SettingsFile, listeners: Listeners, tasks: &TaskSet) {
-    let upstreams = settings.current().settings.upstreams.len();
+    let settings = Arc::new(settings);
+    let current = settings.current();
+    let by_host = current
+        .settings
+        .upstreams
+        .iter()
+        .enumerate()
+        .filter(|(_, one)| !one.hosts.is_empty());
+    let gateways = by_host
+        .map(|(at, one)| {
+            (
+                at,
+                Forwarder::new(env, Upstream::new(env, &settings, &one.service), tasks),
+            )
+        })
+        .collect();
     let proxy = Arc::new(Proxy {
         env: env.clone(),
         settings,
-        balancers: std::iter::repeat_with(Balancer::default)
-            .take(upstreams)
-            .collect(),
+        balancer: Balancer::default(),
+        gateways,
         forwarder: Forwarder::new(
             env,
             Direct {
@@ -166,9 +205,10 @@ fn start(env: &Env, settings: SettingsFile, listeners: Listeners, tasks: &TaskSe
 /// What all connections share.
 struct Proxy {
     env: Env,
-    settings: SettingsFile,
-    /// One for each upstream.
-    balancers: Vec<Balancer>,
+    settings: Arc<SettingsFile>,
+    balancer: Balancer,
+    /// For the upstreams that get HTTP requests, by position.
+    gateways: BTreeMap<usize, Forwarder>,
     /// For requests for exposed paths.
     forwarder: Forwarder,
 }
@@ -189,7 +229,13 @@ impl Proxy {
             tasks.spawn("connection", async move {
                 let serve = async {
                     match purpose {
-                        Purpose::Upstream(at) => proxy.connect_task(conn, at).await,
+                        Purpose::Upstream(at) => {
+                            proxy
+                                .connect_task(conn, &proxy.settings.current(), at)
+                                .await
+                        }
+                        Purpose::Hosts(at) => proxy.serve_hosts(conn, from, at, &set).await,
+                        Purpose::Redirected => proxy.connect_redirected(conn, from.ip()).await,
                         Purpose::Service => proxy.connect_service(conn, from).await,
                         Purpose::Exposed(port) => {
                             proxy.serve_exposed(conn, from, port, &set).await;
@@ -199,61 +245,6 @@ impl Proxy {
                 };
                 set.token().run_until_cancelled(serve).await;
             });
-        }
-    }
-
-    /// Connects a task to an instance of an upstream that answers.
-    async fn connect_task(&self, conn: Conn, upstream: usize) {
-        let current = self.settings.current();
-        let service = &current.settings.upstreams[upstream].service;
-        let balancer = &self.balancers[upstream];
-        let start = self.env.clock.now();
-        let labels = [("direction", "out"), ("service", service.name.as_str())];
-        for target in balancer.order(&current.targets[upstream], None, start) {
-            match self.connect(&current, service, &target.address).await {
-                Ok(instance) => {
-                    let metrics = &self.env.metrics;
-                    metrics.since("tumen.connect.connect_ms", &labels, start);
-                    return self.copy(conn, instance, labels).await;
-                }
-                Err(reason) => {
-                    balancer.avoid(&target.address, self.env.clock.now());
-                    tracing::warn!(
-                        target: "connect_proxy", %service, instance = target.address, reason,
-                        "could not connect to an instance"
-                    );
-                }
-            }
-        }
-        self.env.metrics.incr("tumen.connect.failures", &labels);
-        tracing::warn!(target: "connect_proxy", %service, "no instance of the service answers");
-    }
-
-    /// Connects to the proxy of an instance, which must be one of `service`.
-    async fn connect(
-        &self,
-        current: &Current,
-        service: &MeshService,
-        address: &str,
-    ) -> Result<Conn, String> {
-        let connecting = async {
-            let found = self.env.net.resolve(address).await;
-            let found = found.map_err(|error| error.to_string())?;
-            let addr = *found.first().ok_or("it has no address")?;
-            let conn = self.env.net.connect(addr, CONNECT_MAX).await;
-            let conn = conn.map_err(|error| error.to_string())?;
-            let name = ServerName::IpAddress(addr.ip().into());
-            let secured = tls::connect(conn, name, current.client.clone()).await;
-            secured.map_err(|error| tls::explain(&error))
-        };
-        let secured: Result<Secured, String> = timeout(&*self.env.clock, CONNECT_MAX, connecting)
-            .await
-            .map_err(|_| "it took too long".to_string())?;
-        let secured = secured?;
-        match service_of(&secured) {
-            Some(found) if found == *service => Ok(secured.conn),
-            Some(other) => Err(format!("it is an instance of {other}")),
-            None => Err("its certificate names no service".to_string()),
         }
     }
 
@@ -267,8 +258,11 @@ impl Proxy {
         );
         match connected.await {
             Ok(Ok(Some((conn, source, service)))) => {
-                let labels = [("direction", "in"), ("service", source.name.as_str())];
-                self.copy(conn, service, labels).await;
+                copy(
+                    conn,
+                    traffic::counted(&self.env.metrics, Direction::In, &source, service),
+                )
+                .await;
             }
             // A health check, which sends nothing.
             Ok(Ok(None)) => {}
@@ -303,27 +297,22 @@ impl Proxy {
             Some(source) if current.settings.admits(&source) => {
                 Ok(Some((secured.conn, source, local)))
             }
-            Some(source) => Err(format!("no intention lets {source} connect")),
+            Some(source) => {
+                self.env
+                    .metrics
+                    .incr(traffic::FAILURES, &traffic::labels(Direction::In, &source));
+                Err(format!("no intention lets {source} connect"))
+            }
             None => Err("its certificate names no service".to_string()),
         }
     }
+}
 
-    /// Copies in both directions until both have ended, or one end has failed. `labels` are those of the
-    /// connection's metrics.
-    async fn copy(&self, mut one: Conn, mut other: Conn, labels: [(&'static str, &str); 2]) {
-        let metrics = &self.env.metrics;
-        metrics.incr("tumen.connect.connections", &labels);
-        let copying =
-            copy_bidirectional_with_sizes(&mut one, &mut other, BUFFER_BYTES, BUFFER_BYTES);
-        match copying.await {
-            Ok((sent, received)) => {
-                metrics.count("tumen.connect.sent_bytes", &labels, sent as f64);
-                metrics.count("tumen.connect.received_bytes", &labels, received as f64);
-            }
-            Err(error) => {
-                tracing::debug!(target: "connect_proxy", %error, "a connection was broken");
-            }
-        }
+/// Copies in both directions until both have ended, or one end has failed.
+async fn copy(mut one: Conn, mut other: Conn) {
+    let copying = copy_bidirectional_with_sizes(&mut one, &mut other, BUFFER_BYTES, BUFFER_BYTES);
+    if let Err(error) = copying.await {
+        tracing::debug!(target: "connect_proxy", %error, "a connection was broken");
     }
 }
 

@@ -1,17 +1,19 @@
 //! The file with the settings of a proxy, which its agent replaces.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::http::backend;
 use crate::env::tls::{self, ClientConfig, Clients, Identity, Protocol, ServerConfig};
 use crate::model::connect::ProxySettings;
-use crate::proxy::balance::Targets;
-use crate::proxy::routes::Target;
+use crate::proxy::routes::Backend;
 
 /// The file, and what it said last.
 pub(super) struct SettingsFile {
@@ -31,7 +33,9 @@ pub(super) struct Current {
     /// For connections to upstreams.
     pub(super) client: Arc<ClientConfig>,
     /// The instances of each upstream.
-    pub(super) targets: Vec<Targets>,
+    pub(super) backends: Vec<Backend>,
+    /// The positions of the upstreams that have each virtual address.
+    pub(super) virtual_ips: BTreeMap<IpAddr, Vec<usize>>,
 }
 
 impl SettingsFile {
@@ -87,16 +91,22 @@ impl Current {
         let server = tls::server(&identity, clients, &protocol).map_err(|e| e.to_string())?;
         let client = tls::agent_client(&identity, authorities).map_err(|e| e.to_string())?;
         let upstreams = settings.upstreams.iter();
-        let targets = upstreams.map(|upstream| {
-            let addresses = upstream.instances.iter().cloned();
-            let target = |address| Target {
-                address,
-                id: String::new(),
-            };
-            addresses.map(target).collect()
-        });
+        let mut virtual_ips: BTreeMap<IpAddr, Vec<usize>> = BTreeMap::new();
+        for (at, upstream) in upstreams
+            .clone()
+            .enumerate()
+            .filter(|(_, one)| one.bind.is_empty())
+        {
+            virtual_ips
+                .entry(upstream.service.virtual_ip().into())
+                .or_default()
+                .push(at);
+        }
         Ok(Self {
-            targets: targets.collect(),
+            backends: upstreams
+                .map(|one| backend(&one.service, one.instances.clone(), one.http2))
+                .collect(),
+            virtual_ips,
             server: Arc::new(server),
             client: Arc::new(client),
             settings,

@@ -48,6 +48,7 @@ fn settings(name: &str) -> ProxySettings {
         sources: None,
         exposed: Vec::new(),
         metrics: String::new(),
+        outbound_port: 0,
     }
 }
 
@@ -132,6 +133,8 @@ fn upstream(name: &str, at: u16, instances: &[&str]) -> UpstreamSettings {
     UpstreamSettings {
         service: service(name),
         bind: format!("10.0.0.1:{at}"),
+        hosts: Vec::new(),
+        http2: false,
         instances: instances.iter().map(|ip| format!("{ip}:20000")).collect(),
     }
 }
@@ -200,6 +203,17 @@ async fn intentions_say_who_may_connect() {
     own.identity = identity("api", 1);
     world.write("10.0.0.1", &own);
     assert_eq!(ask(&env, 9000).await, "10.0.0.2 got hello");
+    let [called] = &traffic::summary(&env.metrics.snapshot())[..] else {
+        panic!("one service was called")
+    };
+    assert_eq!(
+        (called.direction, &called.peer),
+        (Direction::Out, &service("db"))
+    );
+    assert_eq!(
+        (called.counts.connections, called.counts.received_bytes),
+        (2, 18)
+    );
 
     let addr = "10.0.0.2:9102".parse().unwrap();
     let mut conn = env.net.connect(addr, LIMIT).await.unwrap();
@@ -208,7 +222,7 @@ async fn intentions_say_who_may_connect() {
     let mut metrics = String::new();
     conn.read_to_string(&mut metrics).await.unwrap();
     for line in [
-        "tumen_connect_connections{direction=\"in\",service=\"api\"} 1",
+        "tumen_connect_connections{direction=\"in\",service=\"api\",service_namespace=\"default\"} 1",
         "tumen_connect_refused 1",
     ] {
         assert!(metrics.contains(line), "{line} in {metrics}");

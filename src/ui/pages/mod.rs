@@ -8,6 +8,7 @@ mod job;
 mod node;
 mod overview;
 mod problems;
+mod routes;
 mod run;
 mod servers;
 mod service;
@@ -23,7 +24,7 @@ pub(super) use node::{client, clients};
 pub(super) use overview::overview;
 pub(super) use run::run;
 pub(super) use servers::servers;
-pub(super) use service::services;
+pub(super) use service::{service, services};
 pub(super) use variable::variables;
 
 use std::collections::BTreeSet;

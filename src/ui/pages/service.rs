@@ -1,25 +1,97 @@
-//! The page of the registered services.
+//! The pages of the registered services.
+
+use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 
-use super::format::{link, or_dash};
+use super::format::{bytes, link, or_dash};
 use super::job::job_link;
+use super::routes::routes;
 use super::{
     Column, PageError, PageRequest, Source, Table, View, body, filter, is_chosen, number, paged,
     passes, text,
 };
-use crate::env::tls;
-use crate::model::{JobKey, Namespace, Timestamp};
-use crate::proxy::routes::certificate::{self, HostCertificate};
-use crate::proxy::routes::{Route, Routes};
-use crate::rpc::Read;
-use crate::rpc::api::Body;
+use crate::http::dto::page::encoded;
+use crate::model::address::join_host_port;
+use crate::model::connect::MeshService;
+use crate::model::traffic::{Direction, PeerCounts};
+use crate::model::{JobKey, Namespace, ServiceRegistration};
+use crate::proxy::routes::Routes;
+use crate::rpc::{NodeRequest, NodeResponse, Read};
+
+/// A link to the page of a service.
+pub(super) fn service_link(namespace: &str, name: &str) -> Markup {
+    html! {
+        a.id href={ "/ui/services/" (encoded(name)) "?namespace=" (encoded(namespace)) } { (name) }
+        @if namespace != Namespace::default().as_str() { " " span.soft { (namespace) } }
+    }
+}
 
 /// `/ui/services`
 pub(in crate::ui) async fn services(
     source: &Source,
     request: &PageRequest,
 ) -> Result<View, PageError> {
+    let reply = source.read(Read::Services { namespace: None }).await?;
+    let mut all = body!(reply, Services);
+    all.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
+    let routed = routes(source, Routes::new(&all), |namespace, _| {
+        is_chosen(request, namespace)
+    })
+    .await;
+    let head = html! {
+        h1 { "Services " span.count { (all.len()) } }
+        (filter("/ui/services", request, &[], all.iter().map(|s| &s.namespace)))
+    };
+    all.retain(|s| {
+        is_chosen(request, &s.namespace) && passes(request, &[&s.name, s.job_id.as_str()], "")
+    });
+    let paged = paged(all, request);
+    Ok(View::new("services", "Services")
+        .part("head", head)
+        .part("services", html! { (instances(&paged.rows)) (paged.links) })
+        .part("routes", routed))
+}
+
+/// `/ui/services/<name>`
+pub(in crate::ui) async fn service(
+    source: &Source,
+    name: &str,
+    request: &PageRequest,
+) -> Result<View, PageError> {
+    let namespace = match request.text("namespace") {
+        "" => Namespace::default(),
+        named => named.into(),
+    };
+    // Its middlewares may be in the tags of other services.
+    let reply = source
+        .read(Read::Services {
+            namespace: Some(namespace.clone()),
+        })
+        .await?;
+    let mut all = body!(reply, Services);
+    let routed = routes(source, Routes::new(&all), |_, service| service == name).await;
+    all.retain(|service| service.name == name);
+    if all.is_empty() {
+        return Err(PageError::NotFound(format!(
+            "Service `{name}` has no instances."
+        )));
+    }
+    let service = MeshService {
+        namespace: namespace.to_string(),
+        name: name.to_string(),
+    };
+    let connections = connections(source, service, &all).await;
+    let head = html! { h1 { "Service " (name) " " span.count { (all.len()) } } };
+    let paged = paged(all, request);
+    Ok(View::new("services", name)
+        .part("head", head)
+        .part("services", html! { (instances(&paged.rows)) (paged.links) })
+        .part("routes", routed)
+        .part_if("connections", connections))
+}
+
+fn instances(rows: &[ServiceRegistration]) -> Markup {
     const COLUMNS: [Column; 7] = [
         text("Name"),
         text("Address"),
@@ -29,34 +101,16 @@ pub(in crate::ui) async fn services(
         text("Allocation"),
         text("Client"),
     ];
-    let reply = source.read(Read::Services { namespace: None }).await?;
-    let mut all = body!(reply, Services);
-    all.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
-    let routes = Routes::new(&all);
-    let certificates = if routes.list.iter().any(|route| route.secure) {
-        certificates(source).await
-    } else {
-        Vec::new()
-    };
-    let routed = show_routes(&routes, &certificates, source.now());
-    let head = html! {
-        h1 { "Services " span.count { (all.len()) } }
-        (filter("/ui/services", request, &[], all.iter().map(|s| &s.namespace)))
-    };
-    all.retain(|s| {
-        is_chosen(request, &s.namespace) && passes(request, &[&s.name, s.job_id.as_str()], "")
-    });
-    let paged = paged(all, request);
     let mut table = Table::new(&COLUMNS, "No services.");
-    for s in &paged.rows {
+    for s in rows {
         let key = JobKey {
             namespace: s.namespace.clone(),
             id: s.job_id.clone(),
         };
         let cells = vec![
             // Long tags would break the words of all other columns.
-            html! { span.id { (s.name) } },
-            html! { code.id { (s.address) ":" (s.port) } },
+            service_link(s.namespace.as_str(), &s.name),
+            html! { code.id { (join_host_port(&s.address, s.port)) } },
             html! { span.id { (s.health.as_str()) } },
             or_dash(&s.tags.join(", ")),
             html! { span.id { (job_link(&key)) } },
@@ -65,96 +119,60 @@ pub(in crate::ui) async fn services(
         ];
         table.row("", "", cells);
     }
-    Ok(View::new("services", "Services")
-        .part("head", head)
-        .part("services", html! { (table.render()) (paged.links) })
-        .part("routes", html! { (routed) }))
+    table.render()
 }
 
-/// The certificates of hosts that the viewer may read.
-async fn certificates(source: &Source) -> Vec<HostCertificate> {
-    let list = Read::Variables {
-        namespace: Some(Namespace::default()),
-        prefix: certificate::PATH.to_string(),
-    };
-    let listed = match source.read(list).await.map(|found| found.body) {
-        Ok(Body::Variables(listed)) => listed,
-        _ => Vec::new(),
-    };
-    let mut found = Vec::new();
-    for meta in listed {
-        let read = Read::Variable {
-            namespace: meta.namespace,
-            path: meta.path,
-        };
-        if let Ok(Body::Variable(Some(variable))) = source.read(read).await.map(|r| r.body) {
-            let text = variable.items.get("certificate");
-            let der = text.and_then(|text| tls::certificate_of(text));
-            found.extend(der.and_then(|der| HostCertificate::read(&der).ok()));
-        }
-    }
-    found
-}
-
-/// How long the certificates for the hosts of a route are valid; the first that ends counts.
-fn certified(route: &Route, certificates: &[HostCertificate], now: Timestamp) -> String {
-    let of_host = |host: &&str| {
-        let fitting = certificates.iter().filter(|one| one.is_for(host));
-        fitting.map(|one| one.until.as_second()).max()
-    };
-    let hosts = route.rule.hosts();
-    let ends = hosts.iter().map(of_host).min().flatten();
-    match ends.filter(|_| route.secure) {
-        Some(end) => {
-            let days = (end - now.0 / 1_000_000_000).div_euclid(24 * 3600);
-            match days {
-                i64::MIN..=-1 => "expired".to_string(),
-                1 => "1 day left".to_string(),
-                days => format!("{days} days left"),
-            }
-        }
-        None => String::new(),
-    }
-}
-
-/// What the tags of services mean for requests from outside. Nothing if there are none.
-fn show_routes(routes: &Routes, certificates: &[HostCertificate], now: Timestamp) -> Markup {
-    const ROUTES: [Column; 5] = [
-        text("Requests"),
-        text("Scheme"),
-        text("Certificate"),
-        text("Service"),
-        number("Instances"),
+/// What the proxies of a service have counted, if it has any.
+async fn connections(
+    source: &Source,
+    service: MeshService,
+    instances: &[ServiceRegistration],
+) -> Option<Markup> {
+    const COLUMNS: [Column; 7] = [
+        text("From"),
+        text("To"),
+        number("Connections"),
+        number("Failed"),
+        number("Sent"),
+        number("Received"),
+        number("Time to connect"),
     ];
-    const PROBLEMS: [Column; 2] = [text("Service"), text("Why a tag has no effect")];
-    let mut table = Table::new(&ROUTES, "No routes.");
-    for route in &routes.list {
-        let scheme = match (route.plain, route.secure) {
-            (true, true) => "http, https",
-            (true, false) => "http",
-            (false, _) => "https",
+    let mut nodes = source.live_nodes().await?;
+    nodes.retain(|node| instances.iter().any(|one| one.node_id == node.id));
+    let (responses, note) = source
+        .request_all(&nodes, &NodeRequest::PeerTraffic(service.clone()))
+        .await;
+    let mut peers: BTreeMap<_, PeerCounts> = BTreeMap::new();
+    for response in responses {
+        let NodeResponse::PeerTraffic(traffic) = response else {
+            continue;
         };
-        let backend = &route.backend;
-        let cells = vec![
-            html! { code { (route.text) } },
-            html! { (scheme) },
-            or_dash(&certified(route, certificates, now)),
-            html! { (backend.service) },
-            html! { (backend.targets.len()) },
-        ];
-        let is_dead = backend.targets.is_empty();
-        table.row("", if is_dead { "bad" } else { "" }, cells);
-    }
-    let mut problems = Table::new(&PROBLEMS, "");
-    for problem in &routes.problems {
-        let cells = vec![html! { (problem.service) }, html! { (problem.reason) }];
-        problems.row("", "bad", cells);
-    }
-    html! {
-        @if !routes.list.is_empty() || !routes.problems.is_empty() {
-            h2 { "Routes for requests from outside" }
-            (table.render())
+        for one in traffic {
+            *peers.entry((one.direction, one.peer)).or_default() += one.counts;
         }
-        @if !routes.problems.is_empty() { (problems.render()) }
     }
+    let mut table = Table::new(&COLUMNS, "");
+    for ((direction, peer), counts) in &peers {
+        let (own, other) = (
+            html! { (service.name) },
+            service_link(&peer.namespace, &peer.name),
+        );
+        let mut cells = match direction {
+            Direction::In => vec![other, own],
+            Direction::Out => vec![own, other],
+        };
+        let mean = (counts.connect_ms > 0.0)
+            .then(|| format!("{:.1} ms", counts.connect_ms / counts.connections as f64));
+        let figures = [
+            counts.connections.to_string(),
+            counts.failures.to_string(),
+            bytes(counts.sent_bytes),
+            bytes(counts.received_bytes),
+            mean.unwrap_or_default(),
+        ];
+        cells.extend(figures.map(|figure| or_dash(&figure)));
+        table.row("", "", cells);
+    }
+    (!peers.is_empty())
+        .then(|| html! { h2 { "Connections in the service mesh" } (note) (table.render()) })
 }

@@ -1,0 +1,229 @@
+//! The table of routes for requests from outside.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+
+use super::format::or_dash;
+use super::service::service_link;
+use super::{Column, Source, Table, number, text};
+use crate::env::tls;
+use crate::model::traffic::{EntryPoint, RouteId};
+use crate::model::{Namespace, Timestamp};
+use crate::proxy::routes::certificate::{self, HostCertificate};
+use crate::proxy::routes::rule::Rule;
+use crate::proxy::routes::tcp::TlsMode;
+use crate::proxy::routes::{Backend, Problem, Routes};
+use crate::rpc::{Body, NodeRequest, NodeResponse, Read};
+
+const ROUTES: [Column; 7] = [
+    text("Rule"),
+    text("Protocol"),
+    text("Certificate"),
+    text("Service"),
+    number("Instances"),
+    number("Requests"),
+    number("Errors"),
+];
+const PROBLEMS: [Column; 2] = [text("Service"), text("Why a tag has no effect")];
+
+/// An HTTP or TCP route.
+struct Row<'a> {
+    id: RouteId,
+    text: &'a str,
+    protocol: String,
+    /// The rule whose hosts need certificates.
+    secured: Option<&'a Rule>,
+    backend: &'a Backend,
+}
+
+/// What the tags of the services that are `shown` mean for requests from outside, if anything.
+pub(super) async fn routes(
+    source: &Source,
+    mut routes: Routes,
+    shown: impl Fn(&Namespace, &str) -> bool,
+) -> Markup {
+    routes
+        .list
+        .retain(|route| shown(&route.backend.namespace, &route.backend.service));
+    routes
+        .tcp
+        .retain(|route| shown(&route.backend.namespace, &route.backend.service));
+    routes
+        .problems
+        .retain(|problem| shown(&problem.namespace, &problem.service));
+    if routes.list.is_empty() && routes.tcp.is_empty() && routes.problems.is_empty() {
+        return html! {};
+    }
+    let mut nodes = source.live_nodes().await;
+    if let Some(nodes) = &mut nodes {
+        nodes.retain(|node| EntryPoint::of_node(node).next().is_some());
+        let ports: Vec<_> = nodes
+            .iter()
+            .flat_map(|node| EntryPoint::of_node(node))
+            .collect();
+        add_missing_ports(&mut routes, &ports);
+    }
+    let (responses, note) = source
+        .request_all(
+            nodes.as_deref().unwrap_or_default(),
+            &NodeRequest::RouteTraffic,
+        )
+        .await;
+    let (counts, certificates) = (add_up(&responses), certificates(source).await);
+    let mut table = Table::new(&ROUTES, "No routes.");
+    for row in rows(&routes) {
+        let left = row
+            .secured
+            .map(|rule| certified(rule, &certificates, source.now()));
+        let mut cells = vec![
+            html! { code { (row.text) } },
+            html! { span.id { (row.protocol) } },
+            or_dash(&left.unwrap_or_default()),
+            service_link(row.backend.namespace.as_str(), &row.backend.service),
+            html! { (row.backend.targets.len()) },
+        ];
+        let counted = counts.get(&row.id).copied().unwrap_or_default();
+        cells.extend(counted.map(|count| {
+            if responses.is_empty() {
+                or_dash("")
+            } else {
+                html! { (count) }
+            }
+        }));
+        table.row(
+            "",
+            if row.backend.targets.is_empty() {
+                "bad"
+            } else {
+                ""
+            },
+            cells,
+        );
+    }
+    let mut problems = Table::new(&PROBLEMS, "");
+    for problem in &routes.problems {
+        let service = service_link(problem.namespace.as_str(), &problem.service);
+        problems.row("", "bad", vec![service, html! { (problem.reason) }]);
+    }
+    html! {
+        h2 { "Routes for requests from outside" }
+        @if nodes.is_some_and(|nodes| nodes.is_empty()) {
+            p.soft { "No client has an " code { "ingress" } " block." }
+        }
+        (note) (table.render())
+        @if !routes.problems.is_empty() { (problems.render()) }
+    }
+}
+
+fn add_missing_ports(routes: &mut Routes, ports: &[EntryPoint]) {
+    let unserved = routes
+        .tcp
+        .iter()
+        .filter(|route| !ports.iter().any(|port| route.is_at(port)));
+    routes.problems.extend(unserved.map(|route| Problem {
+        namespace: route.backend.namespace.clone(),
+        service: route.backend.service.clone(),
+        reason: format!(
+            "TCP router {}: no client has its port in ingress.tcp",
+            route.name
+        ),
+    }));
+}
+
+/// The requests and the errors of each route.
+fn add_up(responses: &[NodeResponse]) -> BTreeMap<&RouteId, [u64; 2]> {
+    let mut counts: BTreeMap<_, [u64; 2]> = BTreeMap::new();
+    for response in responses {
+        let NodeResponse::RouteTraffic(traffic) = response else {
+            continue;
+        };
+        for one in traffic {
+            let [requests, errors] = counts.entry(&one.route).or_default();
+            *requests += one.count;
+            *errors += if one.failed { one.count } else { 0 };
+        }
+    }
+    counts
+}
+
+fn rows(routes: &Routes) -> Vec<Row<'_>> {
+    let id = |backend: &Backend, router: &str, is_tcp| RouteId {
+        namespace: backend.namespace.to_string(),
+        service: backend.service.clone(),
+        router: router.to_string(),
+        is_tcp,
+    };
+    let http = routes.list.iter().map(|route| Row {
+        id: id(&route.backend, &route.name, false),
+        text: &route.text,
+        protocol: match (route.plain, route.secure) {
+            (true, true) => "http, https".to_string(),
+            (true, false) => "http".to_string(),
+            (false, _) => "https".to_string(),
+        },
+        secured: route.secure.then_some(&route.rule),
+        backend: &route.backend,
+    });
+    let tcp = routes.tcp.iter().map(|route| {
+        let protocol = match route.tls {
+            TlsMode::None => "tcp",
+            TlsMode::Terminate => "tls",
+            TlsMode::Passthrough => "tls passthrough",
+        };
+        Row {
+            id: id(&route.backend, &route.name, true),
+            text: &route.text,
+            protocol: format!("{protocol} {}", route.entry_points.join(", ")),
+            secured: (route.tls == TlsMode::Terminate).then_some(&route.rule),
+            backend: &route.backend,
+        }
+    });
+    http.chain(tcp).collect()
+}
+
+/// The certificates of hosts that the viewer may read.
+async fn certificates(source: &Source) -> Vec<HostCertificate> {
+    let list = Read::Variables {
+        namespace: Some(Namespace::default()),
+        prefix: certificate::PATH.to_string(),
+    };
+    let listed = match source.read(list).await.map(|found| found.body) {
+        Ok(Body::Variables(listed)) => listed,
+        _ => Vec::new(),
+    };
+    let mut found = Vec::new();
+    for meta in listed {
+        let read = Read::Variable {
+            namespace: meta.namespace,
+            path: meta.path,
+        };
+        if let Ok(Body::Variable(Some(variable))) = source.read(read).await.map(|r| r.body) {
+            let text = variable.items.get("certificate");
+            let der = text.and_then(|text| tls::certificate_of(text));
+            found.extend(der.and_then(|der| HostCertificate::read(&der).ok()));
+        }
+    }
+    found
+}
+
+/// How long the certificates for the hosts in a rule are valid; the first that ends counts.
+fn certified(rule: &Rule, certificates: &[HostCertificate], now: Timestamp) -> String {
+    let of_host = |host: &&str| {
+        let fitting = certificates.iter().filter(|one| one.is_for(host));
+        fitting.map(|one| one.until.as_second()).max()
+    };
+    let hosts = rule.hosts();
+    let ends = hosts.iter().map(of_host).min().flatten();
+    match ends {
+        Some(end) => {
+            let days = (end - now.0 / 1_000_000_000).div_euclid(24 * 3600);
+            match days {
+                i64::MIN..=-1 => "expired".to_string(),
+                1 => "1 day left".to_string(),
+                days => format!("{days} days left"),
+            }
+        }
+        None => String::new(),
+    }
+}
