@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::env::faults::{control, cpu};
 use crate::env::log::{Format, Level};
 use crate::env::real::{self, raise_file_limit};
-use crate::env::{Env, LogRing, Runtime, spawn};
+use crate::env::{Env, LogRing, spawn};
 use crate::model::error_chain;
 
 use super::build::Agent;
@@ -20,14 +20,8 @@ use super::config::{self, Config, HostInfo};
 use super::log_outputs::LogOutputs;
 use super::notify;
 use super::output::{GatedWriter, describe, print_error, print_line};
+use super::runtimes::Runtimes;
 use super::tls::{self, AgentTls};
-
-/// The maximum number of threads for blocking work: short file operations of logs and allocations.
-/// With more, a burst of task starts would create many threads, which cost memory.
-const BLOCKING_THREADS_MAX: usize = 8;
-
-/// How long the process waits for blocking work before it exits.
-const BLOCKING_SHUTDOWN_MAX: Duration = Duration::from_secs(5);
 
 /// How long the process waits for pending output before it exits.
 const OUTPUT_SHUTDOWN_MAX: Duration = Duration::from_secs(1);
@@ -119,37 +113,16 @@ fn start(args: &AgentArgs, output: &GatedWriter) -> Result<(), Vec<String>> {
         output.print(&format!("==> Loaded configuration from {files}"));
     }
     output.print("==> Starting Tumen agent...");
-    let (main, network) = runtimes().map_err(|e| {
+    let runtimes = Runtimes::start(&config).map_err(|e| {
         vec![format!(
             "Error starting agent: could not start the async runtimes: {e}"
         )]
     })?;
-    let on = [&main, &network].map(|runtime| Runtime::new(runtime.handle()));
-    let ended = main.block_on(run_in_environment(args, settings, config, output, on));
-    main.shutdown_timeout(BLOCKING_SHUTDOWN_MAX);
-    network.shutdown_timeout(BLOCKING_SHUTDOWN_MAX);
+    let ended = runtimes.block_on(run_in_environment(
+        args, settings, config, output, &runtimes,
+    ));
+    runtimes.shut_down();
     ended
-}
-
-/// The main runtime, and the one for gossip and the connections between agents.
-fn runtimes() -> io::Result<(tokio::runtime::Runtime, tokio::runtime::Runtime)> {
-    // Without the permission the agent runs like any other process.
-    drop(real::raise_priority());
-    let threads = std::thread::available_parallelism().map_or(1, |n| n.get().min(4));
-    let main = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(threads)
-        .max_blocking_threads(BLOCKING_THREADS_MAX)
-        .enable_all()
-        .build()?;
-    let network = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .thread_name("network")
-        .on_thread_start(|| {
-            drop(real::raise_network_thread_priority());
-        })
-        .enable_all()
-        .build()?;
-    Ok((main, network))
 }
 
 /// Runs the agent; in a testnet, with the injected faults.
@@ -158,18 +131,11 @@ async fn run_in_environment(
     settings: Settings,
     config: Config,
     output: &GatedWriter,
-    [main, network]: [Runtime; 2],
+    runtimes: &Runtimes,
 ) -> Result<(), Vec<String>> {
     let failed = |error: String| vec![format!("Error starting agent: {error}")];
     let Some(switch) = control::injector_from_env().map_err(failed)? else {
-        return serve(
-            args,
-            settings,
-            config,
-            Env::real().on(&main, &network),
-            output,
-        )
-        .await;
+        return serve(args, settings, config, runtimes.attach(Env::real()), output).await;
     };
     let dir = config.data_dir.clone().unwrap_or_default();
     let listener = control::listen(&dir);
@@ -179,7 +145,7 @@ async fn run_in_environment(
     let control = control::serve(listener, switch.clone(), stop.clone());
     let control = spawn("faults", stop.clone(), control);
     let load = spawn("overload", stop.clone(), cpu::run(switch.clone(), stop));
-    let env = Env::with_faults(config.bind.http.ip(), &switch).on(&main, &network);
+    let env = runtimes.attach(Env::with_faults(config.bind.http.ip(), &switch));
     let served = serve(args, settings, config, env, output).await;
     let ended = control.stop().await.and(load.stop().await);
     served.and(ended.map_err(|e| vec![e.to_string()]))

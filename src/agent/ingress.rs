@@ -33,7 +33,8 @@ pub(super) async fn start(
     let token = process.child_token();
     let tasks = TaskSet::new(token.clone());
     let run = ingress::run(env.clone(), api.clone(), settings, tasks);
-    Ok(Some(Subsystem::start("ingress", token, process, run)))
+    let start = || Subsystem::start("ingress", token, process, run);
+    Ok(Some(env.ingress_runtime.enter(start)))
 }
 
 /// The settings without listeners.
@@ -55,7 +56,7 @@ fn read_files(env: &Env, ingress: &IngressConfig) -> Result<Settings, FileError>
 }
 
 async fn listen(env: &Env, addr: SocketAddr) -> Result<Box<dyn Listener>, BuildError> {
-    let listener = env.net.listen(addr).await;
+    let listener = env.ingress_runtime.within(env.net.listen(addr)).await;
     listener.map_err(|source| BuildError::Listen {
         what: "failed to start the ingress",
         protocol: "tcp",

@@ -31,6 +31,7 @@ mod output;
 mod peer_discovery;
 #[cfg(test)]
 pub(crate) mod postcard_types;
+mod runtimes;
 mod secure;
 mod server_role;
 mod shutdown;

@@ -60,6 +60,8 @@ pub struct Env {
     pub logs: LogRing,
     /// For gossip and the connections between agents.
     pub network_runtime: Runtime,
+    /// For requests from outside.
+    pub ingress_runtime: Runtime,
     /// For everything else.
     pub main_runtime: Runtime,
     /// Whether CPU-heavy work runs on its own thread. The simulation has one thread only.
@@ -82,6 +84,7 @@ impl Env {
             metrics: Metrics::new(clock.clone()),
             logs: LogRing::new(clock.clone()),
             network_runtime: Runtime::default(),
+            ingress_runtime: Runtime::default(),
             main_runtime: Runtime::default(),
             threads: true,
             level: Level::NEWEST,
@@ -99,15 +102,6 @@ impl Env {
             net: Arc::new(net),
             ..Self::real()
         })
-    }
-
-    /// This environment, with tasks on these runtimes.
-    pub fn on(self, main: &Runtime, network: &Runtime) -> Self {
-        Self {
-            main_runtime: main.clone(),
-            network_runtime: network.clone(),
-            ..self
-        }
     }
 
     /// The environment of a single simulated machine. See [`sim::SimWorld`] for several machines.

@@ -1,8 +1,8 @@
-//! The two runtimes of an agent.
+//! The runtimes of an agent.
 //!
-//! Gossip and the connections between agents run on a runtime of their own with one thread, all
-//! other work on the main one. A busy agent thus still answers pings, and is not taken for a failed
-//! one.
+//! Gossip and the connections between agents run on a runtime of their own with one thread. A busy
+//! agent thus still answers pings, and is not taken for a failed one. The ingress has another one, so
+//! that requests from outside do not delay the agent. All other work runs on the main runtime.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

@@ -105,6 +105,7 @@ impl SimWorld {
             host: Arc::new(SimHost::new(machine)),
             metrics: Metrics::new(clock.clone()),
             logs: LogRing::new(clock.clone()),
+            ingress_runtime: Runtime::default(),
             main_runtime: Runtime::default(),
             network_runtime: Runtime::default(),
             threads: false,
