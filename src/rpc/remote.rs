@@ -43,6 +43,8 @@ pub struct RemoteApi {
     current: watch::Sender<Option<SocketAddr>>,
     /// The last server that [`Api::redirect`] named.
     redirected_to: watch::Sender<Option<SocketAddr>>,
+    /// The last server that responded that it knows no leader.
+    leaderless: watch::Sender<Option<SocketAddr>>,
 }
 
 impl RemoteApi {
@@ -53,6 +55,7 @@ impl RemoteApi {
             servers,
             current: watch::Sender::default(),
             redirected_to: watch::Sender::default(),
+            leaderless: watch::Sender::default(),
         }
     }
 
@@ -103,6 +106,17 @@ impl RemoteApi {
         }
     }
 
+    /// Waits until `server` says that it knows no leader. It may be cut off, and a stale query would wait
+    /// there for changes that never arrive.
+    async fn lost_leader(&self, server: SocketAddr) {
+        let mut reports = self.leaderless.subscribe();
+        while reports.changed().await.is_ok() {
+            if *reports.borrow_and_update() == Some(server) {
+                return;
+            }
+        }
+    }
+
     /// Sends a request, rebuilt for each attempt, until a server responds.
     async fn send(
         &self,
@@ -125,6 +139,7 @@ impl RemoteApi {
             };
             let left = deadline.saturating_duration_since(self.env.clock.now());
             let request = request();
+            let is_stale = matches!(&request, ApiRequest::Read { query, .. } if query.stale && query.min_index > 0);
             let result = tokio::select! {
                 biased;
                 result = self.pool.call(server, ConnKind::Api, &request, left) => result,
@@ -136,10 +151,15 @@ impl RemoteApi {
                     addr: server,
                     reason: "redirected to the leader".to_owned(),
                 }),
+                () = self.lost_leader(server), if is_stale => Err(CallError::Lost {
+                    addr: server,
+                    reason: "it knows no leader".to_owned(),
+                }),
             };
             match result.and_then(ApiResponse::check_stopped) {
                 Ok(response) => {
                     let next = if response.has_no_leader() {
+                        self.leaderless.send_replace(Some(server));
                         self.choose(&BTreeSet::from([server])) // others may know one
                     } else {
                         Some(server)

@@ -50,7 +50,10 @@ impl Fake {
 }
 
 impl Api for Fake {
-    fn read(&self, _: Query) -> BoxFuture<'_, Result<QueryResponse, ApiError>> {
+    fn read(&self, query: Query) -> BoxFuture<'_, Result<QueryResponse, ApiError>> {
+        if query.stale && query.min_index >= self.number {
+            return std::future::pending().boxed();
+        }
         self.respond(QueryResponse {
             index: self.number,
             known_leader: true,
@@ -180,6 +183,23 @@ fn call() -> Call {
         op: Op::SystemGc,
         caller: crate::model::Caller::Anonymous,
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stale_query_leaves_a_server_that_is_cut_off() {
+    let world = SimWorld::new(5);
+    let (one, two) = (server(&world, 1).await, server(&world, 2).await);
+    *one.fake.leader.lock().unwrap() = Some(None);
+    let (api, _known) = remote(&world, &[&one, &two]);
+    api.redirect(one.addr);
+    let waiting = Query {
+        min_index: 1,
+        wait: Duration::from_secs(300),
+        ..Query::stale(Read::Nodes)
+    };
+    let (changed, other) = tokio::join!(api.read(waiting), api.read(Query::stale(Read::Nodes)));
+    assert_eq!(other.unwrap_err(), ApiError::NoLeader);
+    assert_eq!(changed.unwrap().index, 2);
 }
 
 #[tokio::test(start_paused = true)]
