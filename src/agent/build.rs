@@ -18,8 +18,8 @@ use crate::model::operation::NodeCredentials;
 use crate::model::{Caller, MemberRecord, NodeId, ServerRole};
 use crate::rpc::serve::Services;
 use crate::rpc::{
-    AgentApi, AgentService, Api, ApiService, CallerApi, ConnKind, Gateway, JoinApi, NodeApi,
-    NodeService, Pool, RemoteApi, RemoteNodes, TaskSocket, gateways, task_sockets,
+    AgentApi, Api, CallerApi, Gateway, JoinApi, NodeApi, Pool, RemoteApi, RemoteNodes, TaskSocket,
+    gateways, task_sockets,
 };
 use crate::ui::Ui;
 
@@ -34,6 +34,8 @@ use super::local_agent::{Components, LocalAgent};
 use super::member_cache::MemberCache;
 use super::name_server;
 use super::peer_discovery::PeerDiscovery;
+use super::reload::ReloadRequests;
+use super::rpc_services::rpc_services;
 use super::secure::{self, Issuer, Renewal, SecureError};
 use super::server_role::{self, Replica, RunningServer};
 use super::sockets::{self, Sockets};
@@ -109,6 +111,7 @@ pub struct Agent {
     pub(super) client: Option<(Client, Identity)>,
     /// The name server and the ingress for requests from outside.
     pub(super) proxies: Vec<Subsystem>,
+    pub(super) reloads: ReloadRequests,
     /// The cluster, for the client's own work.
     pub(super) api: Arc<dyn Api>,
     pub(super) pool: Pool,
@@ -156,7 +159,7 @@ impl Agent {
         });
         let ingress = ingress::start(own, &node_api, process).await?;
         let issuer = builder.issuer(server.as_ref());
-        let services = rpc_services(server.as_ref(), client.as_ref(), &local);
+        let services = rpc_services(server.as_ref(), client.as_ref(), &local, &api);
         let rpc = builder.serve_rpc(rpc, services, issuer.as_ref());
         let renewal = builder.renewal(issuer, server.as_ref(), &peers, &api);
         let own_api = match &server {
@@ -181,6 +184,7 @@ impl Agent {
             client: client.zip(identity),
             proxies: name_server.into_iter().chain(ingress).collect(),
             api: node_api,
+            reloads: builder.reloads,
             pool: builder.pool,
             dirs: builder.dirs,
             tls: builder.tls,
@@ -273,6 +277,7 @@ async fn join_once(joiner: &Joiner, addrs: &[String]) -> Result<(), BuildError> 
 
 /// The state that all build steps share.
 struct Builder {
+    reloads: ReloadRequests,
     config: Config,
     env: Env,
     /// The advertised addresses.
@@ -332,6 +337,7 @@ impl Builder {
             pool,
             tls,
             audit,
+            reloads: ReloadRequests::new(),
         })
     }
 
@@ -482,6 +488,7 @@ impl Builder {
             secure: self.tls.rpc.clone().filter(|_| self.config.secure),
             servers: peers.servers.clone(),
             consensus: server.map(|s| s.consensus.clone()),
+            reloads: self.reloads.clone(),
             client: client.cloned(),
         };
         Arc::new(LocalAgent::new(&self.config, components))
@@ -590,29 +597,4 @@ fn as_node(api: &Arc<dyn Api>, identity: Option<Identity>) -> Arc<dyn Api> {
         })
     });
     Arc::new(CallerApi::new(api.clone(), caller))
-}
-
-/// The services on the rpc port.
-fn rpc_services(
-    server: Option<&RunningServer>,
-    client: Option<&Client>,
-    local: &Arc<dyn AgentApi>,
-) -> Services {
-    let local = Arc::new(AgentService::new(local.clone()));
-    let mut services = Services::new().with(ConnKind::Agent, local);
-    if let Some(server) = server {
-        let (own, forwarding) = (server.own.clone(), server.forwarding.clone());
-        let api = ApiService::new(own, forwarding, server.root_keys.clone());
-        services = services
-            .with(ConnKind::Raft, server.consensus.service())
-            .with(ConnKind::Snapshot, server.consensus.service())
-            .with(ConnKind::Api, Arc::new(api));
-    }
-    if let Some(client) = client {
-        let node = Arc::new(NodeService::new(Arc::new(client.clone())));
-        services = services
-            .with(ConnKind::Node, node.clone())
-            .with_streams(node);
-    }
-    services
 }

@@ -1,6 +1,5 @@
 //! The commands `tumen agent` and `tumen config validate`.
 
-use std::io;
 use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -305,7 +304,7 @@ impl Signals {
     }
 }
 
-/// Waits until the agent must stop, and reloads its configuration on SIGHUP.
+/// Waits until the agent must stop, and reloads its configuration on SIGHUP and on request.
 async fn wait_for_stop(
     agent: &Agent,
     signals: &mut Signals,
@@ -313,7 +312,7 @@ async fn wait_for_stop(
     output: &GatedWriter,
 ) -> StopReason {
     loop {
-        tokio::select! {
+        let reply = tokio::select! {
             biased;
             () = agent.failed() => return StopReason::Failure,
             _ = signals.interrupt.recv() => return StopReason::Interrupt,
@@ -321,11 +320,21 @@ async fn wait_for_stop(
             () = agent.disk_recovered() => return StopReason::DiskRecovered,
             _ = signals.hangup.recv() => {
                 output.print("==> Caught signal: hangup");
-                output.print("==> Reloading configuration...");
-                for line in reload.apply() {
-                    output.print(&format!("==> {line}"));
-                }
+                None
             }
+            reply = agent.reloads.next() => reply,
+        };
+        output.print("==> Reloading configuration...");
+        let result = reload.apply();
+        let (Ok(lines) | Err(lines)) = &result;
+        for line in lines {
+            output.print(&format!("==> {line}"));
+        }
+        if let Some(reply) = reply {
+            // The caller may have gone.
+            reply
+                .send(result.map(drop).map_err(|lines| lines.join("\n")))
+                .ok();
         }
     }
 }
@@ -343,7 +352,7 @@ struct Reload<'a> {
 }
 
 impl Reload<'_> {
-    fn apply(&mut self) -> Vec<String> {
+    fn apply(&mut self) -> Result<Vec<String>, Vec<String>> {
         let fresh = load(self.args).and_then(|(settings, _)| {
             let config = Config::new(&settings, &this_host(&settings)).map_err(|m| m.0)?;
             Ok((settings, config))
@@ -352,7 +361,7 @@ impl Reload<'_> {
             Ok(fresh) => fresh,
             Err(mut errors) => {
                 errors.insert(0, "The configuration was not reloaded:".to_string());
-                return errors;
+                return Err(errors);
             }
         };
         let mut messages = Vec::new();
@@ -362,7 +371,7 @@ impl Reload<'_> {
                 Ok(()) => messages.push("The certificates were loaded again".to_string()),
                 Err(error) => {
                     let error = error_chain(&error);
-                    return vec![format!("The configuration was not reloaded: {error}")];
+                    return Err(vec![format!("The configuration was not reloaded: {error}")]);
                 }
             }
             messages.extend(tls.warnings().iter().map(|w| format!("WARNING: {w}")));
@@ -394,7 +403,7 @@ impl Reload<'_> {
         if messages.is_empty() {
             messages.push("Nothing has changed".to_string());
         }
-        messages
+        Ok(messages)
     }
 }
 
@@ -441,17 +450,17 @@ mod tests {
             client: None,
             tls: None,
         };
-        assert_eq!(reload.apply(), ["Nothing has changed"]);
+        assert_eq!(reload.apply().unwrap(), ["Nothing has changed"]);
 
         write("DEBUG", "b", "datacenter = \"dc2\"\n");
-        let messages = reload.apply();
+        let messages = reload.apply().unwrap();
         let rest = "Needs a restart: datacenter, name";
         assert_eq!(messages, ["log_level is now DEBUG", rest]);
         assert_eq!(logs.level(), Level::Debug);
-        assert_eq!(reload.apply(), [rest]);
+        assert_eq!(reload.apply().unwrap(), [rest]);
 
         write("TRACE", "a", "bananas = 1\n");
-        let messages = reload.apply();
+        let messages = reload.apply().unwrap_err();
         assert_eq!(messages[0], "The configuration was not reloaded:");
         assert!(
             messages[1].ends_with("unexpected keys bananas"),
@@ -486,8 +495,8 @@ mod tests {
             tls: None,
         };
         write(" meta {\n  rack = \"r1\"\n }\n");
-        assert_eq!(reload.apply(), ["client.meta.rack has changed"]);
-        assert_eq!(reload.apply(), ["Nothing has changed"]);
+        assert_eq!(reload.apply().unwrap(), ["client.meta.rack has changed"]);
+        assert_eq!(reload.apply().unwrap(), ["Nothing has changed"]);
         agent.shutdown(false).await;
     }
 }

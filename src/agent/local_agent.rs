@@ -23,6 +23,7 @@ use crate::rpc::{
 use super::config::{Addrs, Config};
 use super::join::Joiner;
 use super::keys::AgentKeys;
+use super::reload::ReloadRequests;
 use super::{REVISION, VERSION};
 
 /// The number of concurrent keyring requests to members, and the timeout of each.
@@ -54,6 +55,7 @@ pub(super) struct Components {
     /// `None` if the agent is not a server.
     pub consensus: Option<Consensus>,
     pub client: Option<Client>,
+    pub reloads: ReloadRequests,
 }
 
 impl LocalAgent {
@@ -442,6 +444,16 @@ impl AgentApi for LocalAgent {
             consensus.publish_state_sizes();
         }
         &self.components.env.metrics
+    }
+
+    fn reload(&self) -> BoxFuture<'_, Result<(), AgentError>> {
+        Box::pin(async {
+            self.components
+                .reloads
+                .request()
+                .await
+                .map_err(AgentError::Failed)
+        })
     }
 
     fn logs(&self) -> &LogRing {

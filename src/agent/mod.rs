@@ -31,6 +31,8 @@ mod output;
 mod peer_discovery;
 #[cfg(test)]
 pub(crate) mod postcard_types;
+mod reload;
+mod rpc_services;
 mod runtimes;
 mod secure;
 mod server_role;

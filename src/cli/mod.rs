@@ -25,6 +25,7 @@ mod json;
 mod lookup;
 mod monitor;
 mod output;
+mod raw_mode;
 mod show;
 mod spec_file;
 mod template;

@@ -14,6 +14,7 @@
 //! | `node identity` | renews the signed identity of the node ([`node_identity`]) |
 //! | `disconnect watcher` | applies `stop_on_client_after` ([`disconnect`]) |
 //! | `networks` | restores lost firewall rules, repeats failed removals ([`network`]) |
+//! | `usage history` | measures the machine and its allocations every 15 s ([`usage_history`]) |
 //! | `eligibility` | ends the drain of the last shutdown, then ends itself ([`drain`]) |
 //! | `template value` | one for each value that templates read ([`task_templates`]) |
 //! | `Vault attributes` | asks Vault for its version, for constraints ([`vault`]) |
@@ -61,6 +62,7 @@ pub mod template;
 #[cfg(test)]
 mod tests;
 mod traffic;
+mod usage_history;
 mod vault;
 
 use std::net::IpAddr;
@@ -99,6 +101,7 @@ use node_registration::{
 };
 use state_db::{AllocRecord, StateDb};
 use task_templates::cluster_values;
+use usage_history::UsageHistory;
 use vault::Vault;
 
 pub use identity::{Identity, load as load_existing_identity, load_or_create as load_identity};
@@ -170,6 +173,7 @@ pub struct Client {
     /// Cancelling its token ends all loops and runners, and leaves the processes of tasks running.
     tasks: TaskSet,
     host_stats: Arc<HostStatsCollector>,
+    usage: Arc<parking_lot::Mutex<UsageHistory>>,
     node_id: NodeId,
     /// Whether the servers know this node, according to their last response.
     registered: watch::Receiver<bool>,
@@ -259,6 +263,7 @@ impl Client {
         let client = Self {
             api: deps.api,
             host_stats: Arc::new(host_stats),
+            usage: Arc::default(),
             context,
             allocs,
             tasks,
@@ -305,6 +310,8 @@ impl Client {
         self.tasks.spawn("core partition", partition);
         self.tasks
             .spawn_cancellable("networks", self.context.networks.clone().maintain());
+        self.tasks
+            .spawn_cancellable("usage history", self.clone().record_usage());
         self.tasks.spawn("eligibility", eligibility.run(token()));
         self.tasks.spawn("node updater", updater.run(token()));
     }

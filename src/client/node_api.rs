@@ -14,8 +14,8 @@ use crate::env::alloc_fs::{self, FsError, RootedPath};
 use crate::model::error_chain;
 use crate::model::{AllocId, Allocation, TaskPhase, Timestamp};
 use crate::rpc::node::{
-    AllocStats, ExecOpen, ExecStream, FileInfo, FrameStream, NodeApi, NodeError, NodeRequest,
-    NodeResponse, StreamOpen,
+    AllocStats, ExecOpen, ExecStream, FileInfo, FrameStream, HostStats, NodeApi, NodeError,
+    NodeRequest, NodeResponse, StreamOpen,
 };
 
 use super::Client;
@@ -75,16 +75,19 @@ impl NodeApi for Client {
                     };
                     self.send_command(alloc, command).await
                 }
-                NodeRequest::Stats { alloc } => self.alloc_stats(alloc).await,
+                NodeRequest::Stats { alloc } => {
+                    self.alloc_stats(alloc).await.map(NodeResponse::Stats)
+                }
                 NodeRequest::Checks { alloc } => {
                     Ok(NodeResponse::Checks(self.state(alloc)?.checks))
                 }
-                NodeRequest::Host => {
-                    let node = self.node();
-                    let cores = f64::from(node.resources.cores.max(1));
-                    let core_mhz = node.resources.amounts.cpu_mhz as f64 / cores;
-                    Ok(NodeResponse::Host(self.host_stats.collect(core_mhz).await))
+                NodeRequest::Host => Ok(NodeResponse::Host(self.host_usage().await)),
+                NodeRequest::HostHistory => {
+                    Ok(NodeResponse::History(self.usage.lock().sum([None])))
                 }
+                NodeRequest::AllocHistory(allocs) => Ok(NodeResponse::History(
+                    self.usage.lock().sum(allocs.into_iter().map(Some)),
+                )),
                 NodeRequest::Gc { alloc } => {
                     self.state(alloc)?;
                     if self.allocs.collect(alloc).await {
@@ -370,7 +373,15 @@ impl Client {
         }
     }
 
-    async fn alloc_stats(&self, alloc: AllocId) -> Result<NodeResponse, NodeError> {
+    pub(super) async fn host_usage(&self) -> HostStats {
+        let node = self.node();
+        let cores = f64::from(node.resources.cores.max(1));
+        self.host_stats
+            .collect(node.resources.amounts.cpu_mhz as f64 / cores)
+            .await
+    }
+
+    pub(super) async fn alloc_stats(&self, alloc: AllocId) -> Result<AllocStats, NodeError> {
         let state = self.state(alloc)?;
         let running = |task: &String| {
             state
@@ -388,7 +399,7 @@ impl Client {
             tasks.insert(name.clone(), stats);
         }
         let time = Timestamp(self.context.env.clock.wall());
-        Ok(NodeResponse::Stats(AllocStats { tasks, time }))
+        Ok(AllocStats { tasks, time })
     }
 }
 

@@ -209,6 +209,14 @@ impl Api for FakeServers {
 struct OtherNode(Mutex<Option<Client>>);
 
 impl Nodes for OtherNode {
+    fn agent_log(
+        &self,
+        _: std::net::SocketAddr,
+        _: crate::rpc::LogOpen,
+    ) -> BoxFuture<'_, Result<crate::rpc::node::FrameStream, crate::rpc::NodeError>> {
+        Box::pin(async { Err(crate::rpc::NodeError::NoPath) })
+    }
+
     fn node(&self, _id: NodeId, _rpc_addr: std::net::SocketAddr) -> Arc<dyn NodeApi> {
         Arc::new(
             self.0

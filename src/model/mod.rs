@@ -66,6 +66,7 @@ pub mod text;
 pub mod time;
 pub mod traffic;
 pub mod trust;
+pub mod usage;
 pub mod validate;
 pub mod validation_error;
 pub mod value;

@@ -42,6 +42,8 @@ pub trait AgentApi: Send + Sync {
     fn tls_of_all(&self) -> BoxFuture<'_, Vec<MemberTls>>;
     /// The agent's metrics, with those that are only measured when somebody asks for them.
     fn metrics(&self) -> &Metrics;
+    /// Reads the configuration again, as SIGHUP does.
+    fn reload(&self) -> BoxFuture<'_, Result<(), AgentError>>;
     /// The recent and future log lines, for `monitor`.
     fn logs(&self) -> &LogRing;
 }

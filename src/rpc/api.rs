@@ -477,6 +477,8 @@ pub enum Op {
     ChangeAcl(#[serde(with = "VariantSince::<3>")] Box<AclWrite>),
     /// Changes a namespace or a quota. → [`CallResponse::Done`]
     ChangeNamespace(#[serde(with = "VariantSince::<3>")] Box<NamespaceWrite>),
+    /// Deletes evaluations while the broker is paused. → [`CallResponse::Done`]
+    DeleteEvals(#[serde(with = "VariantSince::<4>")] Vec<EvalId>),
 }
 
 /// The result of an [`Op`].

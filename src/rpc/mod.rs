@@ -6,6 +6,7 @@
 //! the traits.
 
 pub mod agent;
+mod agent_log;
 pub mod api;
 mod call_error;
 mod caller_api;
@@ -38,6 +39,7 @@ pub mod watch_cache;
 pub mod wire;
 
 pub use agent::{AgentApi, AgentError, AgentInfo, Health, KeyringOp, KeyringReport, MemberTls};
+pub use agent_log::{AgentStreams, LogFrames, LogOpen};
 pub use api::{Api, ApiError, Body, Call, CallResponse, Op, Query, QueryResponse, Read};
 pub use call_error::CallError;
 pub use caller_api::CallerApi;

@@ -14,10 +14,12 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
+use super::LogOpen;
 use crate::env::alloc_fs::TreeEntry;
 use crate::model::connect::MeshService;
 use crate::model::level::{UnitSince, VariantSince};
 use crate::model::traffic::{PeerTraffic, RouteTraffic};
+use crate::model::usage::Sample;
 use crate::model::volume::CreatedVolume;
 use crate::model::{AllocId, NodeId, Timestamp};
 
@@ -35,6 +37,12 @@ pub trait NodeApi: Send + Sync {
 pub trait Nodes: Send + Sync {
     /// The client of node `id`: the local one, or the one at `rpc_addr`. Connects on first use.
     fn node(&self, id: NodeId, rpc_addr: SocketAddr) -> Arc<dyn NodeApi>;
+    /// Opens the log of another agent, which need not be a client.
+    fn agent_log(
+        &self,
+        rpc_addr: SocketAddr,
+        open: LogOpen,
+    ) -> BoxFuture<'_, Result<FrameStream, NodeError>>;
 }
 
 /// Frames of a file or log; bounded, so that a slow reader applies backpressure.
@@ -118,6 +126,11 @@ pub enum NodeRequest {
     RouteTraffic,
     /// What the node's proxies of a service have counted. → [`NodeResponse::PeerTraffic`]
     PeerTraffic(#[serde(with = "VariantSince::<4>")] MeshService),
+    /// The usage of the machine during the last hour. → [`NodeResponse::History`]
+    #[serde(with = "UnitSince::<4>")]
+    HostHistory,
+    /// That of these allocations together. → [`NodeResponse::History`]
+    AllocHistory(#[serde(with = "VariantSince::<4>")] Vec<AllocId>),
 }
 
 /// The response to a [`NodeRequest`]. Append only.
@@ -146,6 +159,7 @@ pub enum NodeResponse {
     Identity(#[serde(with = "VariantSince::<3>")] String),
     RouteTraffic(#[serde(with = "VariantSince::<4>")] Vec<RouteTraffic>),
     PeerTraffic(#[serde(with = "VariantSince::<4>")] Vec<PeerTraffic>),
+    History(#[serde(with = "VariantSince::<4>")] Vec<Sample>),
 }
 
 /// One directory entry.

@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    agent_log::LogOpen,
     call_error::CallError,
     codec,
     handshake::ConnKind,
@@ -57,6 +58,15 @@ impl RemoteNodes {
 }
 
 impl Nodes for RemoteNodes {
+    fn agent_log(
+        &self,
+        rpc_addr: SocketAddr,
+        open: LogOpen,
+    ) -> BoxFuture<'_, Result<FrameStream, NodeError>> {
+        let agent = RemoteNode::new(self.pool.clone(), rpc_addr, self.streams.clone());
+        async move { agent.frames(StreamRequest::Log(open)).await }.boxed()
+    }
+
     fn node(&self, id: NodeId, rpc_addr: SocketAddr) -> Arc<dyn NodeApi> {
         match &self.own {
             Some((own, node)) if *own == id => node.clone(),
@@ -102,6 +112,13 @@ impl RemoteNode {
         Ok(raw)
     }
 
+    async fn frames(&self, request: StreamRequest) -> Result<FrameStream, NodeError> {
+        let raw = self.open(&request).await?;
+        let (frames, stream) = mpsc::channel(STREAM_QUEUE);
+        self.spawn(forward_items(raw, frames))?;
+        Ok(stream)
+    }
+
     fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) -> Result<(), NodeError> {
         let token = self.streams.token().clone();
         let started = self
@@ -134,13 +151,7 @@ impl NodeApi for RemoteNode {
     }
 
     fn stream(&self, open: StreamOpen) -> BoxFuture<'_, Result<FrameStream, NodeError>> {
-        async move {
-            let raw = self.open(&StreamRequest::Files(open)).await?;
-            let (frames, stream) = mpsc::channel(STREAM_QUEUE);
-            self.spawn(forward_items(raw, frames))?;
-            Ok(stream)
-        }
-        .boxed()
+        self.frames(StreamRequest::Files(open)).boxed()
     }
 
     fn exec(&self, open: ExecOpen) -> BoxFuture<'_, Result<ExecStream, NodeError>> {

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{FutureExt, Stream, StreamExt, future::BoxFuture, stream};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     agent::AgentApi,
     api::{Api, ApiError, Op, Query, QueryResponse},
     codec,
-    node::{ExecInput, ExecOutput, ExecStream, FrameStream, NodeApi, NodeError, NodeRequest},
+    node::{ExecInput, ExecOutput, ExecStream, NodeApi, NodeError, NodeRequest, StreamFrame},
     root_keys::RootKeyApi,
     serve::{Reject, Request, Service, StreamService},
     stream::{RawFrame, RawStream},
@@ -62,7 +62,7 @@ impl ApiService {
 }
 
 /// A caller that another agent names. Only servers, which forward, may speak for themselves.
-fn distrust(caller: Caller, forwarded: bool) -> Caller {
+pub(super) fn distrust(caller: Caller, forwarded: bool) -> Caller {
     match caller {
         Caller::Agent if !forwarded => Caller::Anonymous,
         caller => caller,
@@ -180,13 +180,16 @@ impl StreamService for NodeService {
             let opening = decode(&request, "stream request");
             match opening {
                 Ok(StreamRequest::Files(open)) => match self.node.stream(open).await {
-                    Ok(frames) => send_frames(frames, raw).await,
+                    Ok(mut frames) => {
+                        send_frames(stream::poll_fn(move |cx| frames.poll_recv(cx)), raw).await
+                    }
                     Err(error) => refuse(raw, error).await,
                 },
                 Ok(StreamRequest::Exec(open)) => match self.node.exec(open).await {
                     Ok(exec) => run_exec(exec, raw).await,
                     Err(error) => refuse(raw, error).await,
                 },
+                Ok(StreamRequest::Log(_)) => refuse(raw, NodeError::NoPath).await,
                 Err(Reject(reason)) => refuse(raw, NodeError::BadRequest(reason)).await,
             }
         }
@@ -194,7 +197,7 @@ impl StreamService for NodeService {
     }
 }
 
-async fn refuse(raw: RawStream, error: NodeError) {
+pub(super) async fn refuse(raw: RawStream, error: NodeError) {
     send(
         &raw.send,
         raw.level,
@@ -204,7 +207,10 @@ async fn refuse(raw: RawStream, error: NodeError) {
     .await;
 }
 
-async fn send_frames(mut frames: FrameStream, mut raw: RawStream) {
+pub(super) async fn send_frames(
+    mut frames: impl Stream<Item = Result<StreamFrame, NodeError>> + Unpin,
+    mut raw: RawStream,
+) {
     if !send(&raw.send, raw.level, "stream opened", &StreamOpened::Ok(())).await {
         return;
     }
@@ -212,7 +218,7 @@ async fn send_frames(mut frames: FrameStream, mut raw: RawStream) {
         let frame = tokio::select! {
             biased;
             _ = raw.recv.recv() => return, // a reader sends nothing, so it has closed the stream
-            frame = frames.recv() => frame,
+            frame = frames.next() => frame,
         };
         let Some(frame) = frame else { return };
         if !send(&raw.send, raw.level, "stream frame", &frame).await {
@@ -276,7 +282,10 @@ async fn send<T: Serialize>(
     }
 }
 
-fn decode<T: DeserializeOwned>(request: &Request, what: &'static str) -> Result<T, Reject> {
+pub(super) fn decode<T: DeserializeOwned>(
+    request: &Request,
+    what: &'static str,
+) -> Result<T, Reject> {
     codec::decode(request.level, what, &request.bytes).map_err(|error| Reject(error.to_string()))
 }
 

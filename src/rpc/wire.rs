@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::{
     agent::{AgentError, KeyringOp},
+    agent_log::LogOpen,
     api::{ApiError, Call, CallResponse, Query, QueryResponse},
     node::{ExecOpen, NodeError, StreamOpen},
 };
@@ -60,6 +61,7 @@ pub enum AgentResponse {
 pub enum StreamRequest {
     Files(StreamOpen),
     Exec(ExecOpen),
+    Log(#[serde(with = "VariantSince::<4>")] LogOpen),
 }
 
 /// Whether the other end opened the stream.

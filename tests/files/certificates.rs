@@ -10,7 +10,7 @@ use crate::ports::free_ports;
 use crate::zone::Zone;
 
 /// A process that ends with the test.
-struct Killed(Child);
+pub struct Killed(pub Child);
 
 impl Drop for Killed {
     fn drop(&mut self) {

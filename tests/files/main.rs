@@ -18,6 +18,7 @@ mod debug;
 mod events;
 mod identities;
 mod namespaces;
+mod operations;
 #[path = "../common/ports.rs"]
 mod ports;
 #[path = "../common/provider.rs"]

@@ -575,6 +575,7 @@ impl Api for Fake {
                 Op::SetJobStability { .. }
                 | Op::SetVersionTag(_)
                 | Op::DeleteVolumeClaim(_)
+                | Op::DeleteEvals(_)
                 | Op::SystemGc
                 | Op::RemoveServer(_)
                 | Op::UpsertPool(_) => CallResponse::Done { index },
@@ -595,6 +596,10 @@ impl Api for Fake {
 }
 
 impl AgentApi for Fake {
+    fn reload(&self) -> BoxFuture<'_, Result<(), AgentError>> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn info(&self) -> Arc<AgentInfo> {
         Arc::new(AgentInfo {
             name: "dev1".into(),
@@ -736,6 +741,14 @@ impl AgentApi for Fake {
 }
 
 impl Nodes for Fake {
+    fn agent_log(
+        &self,
+        _: std::net::SocketAddr,
+        _: tumen::rpc::LogOpen,
+    ) -> BoxFuture<'_, Result<tumen::rpc::node::FrameStream, tumen::rpc::NodeError>> {
+        Box::pin(async { Err(tumen::rpc::NodeError::NoPath) })
+    }
+
     fn node(&self, _: NodeId, _: SocketAddr) -> Arc<dyn NodeApi> {
         Arc::new(FakeNode {
             hangs: self.state.lock().clients_hang,
@@ -814,6 +827,8 @@ impl NodeApi for FakeNode {
                 | NodeRequest::CreateVolume(_)
                 | NodeRequest::DeleteVolume(_)
                 | NodeRequest::RenewIdentity
+                | NodeRequest::HostHistory
+                | NodeRequest::AllocHistory(_)
                 | NodeRequest::RouteTraffic
                 | NodeRequest::PeerTraffic(_)
                 | NodeRequest::Redirect(_) => NodeResponse::Done,

@@ -11,7 +11,7 @@ use crate::cli::output::{Pairs, Table, section, table};
 use crate::cli::show::{allocs, metrics};
 use crate::cli::{format, hint, monitor};
 use crate::http::dto::alloc::AllocListStub;
-use crate::http::dto::eval::Evaluation;
+use crate::http::dto::eval::{EvalDeleteResponse, Evaluation};
 use crate::http::dto::jobs::PlanAnnotations;
 
 commands! {
@@ -19,7 +19,52 @@ commands! {
     Command {
         List(ListArgs) => list,
         Status(StatusArgs) => status,
+        Delete(DeleteArgs) => delete,
     }
+}
+
+/// Delete evaluations that have no allocations
+///
+/// The evaluation broker must be paused: operator scheduler set-config -pause-eval-broker=true
+#[derive(Debug, clap::Args)]
+pub struct DeleteArgs {
+    /// Full id of the evaluation
+    #[arg(required_unless_present = "filter", conflicts_with = "filter")]
+    evaluation: Option<String>,
+    /// Delete all that match this expression
+    #[arg(long, value_name = "EXPRESSION")]
+    filter: Option<String>,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    general: GeneralFlags,
+}
+
+fn delete(ctx: &mut Ctx, args: &DeleteArgs) -> CommandResult {
+    let client = ctx.client(&args.general)?;
+    let (what, request) = match (&args.evaluation, &args.filter) {
+        (_, Some(filter)) => (
+            format!("all evaluations with {filter}"),
+            serde_json::json!({ "Filter": filter }),
+        ),
+        (id, None) => (
+            "this evaluation".to_string(),
+            serde_json::json!({ "EvalIDs": [id] }),
+        ),
+    };
+    if !args.yes && !ctx.confirm(&format!("Delete {what}?"))? {
+        ctx.println("No evaluations were deleted");
+        return Ok(OK);
+    }
+    let call = client.delete("/v1/evaluations").body(request.to_string());
+    let deleted: EvalDeleteResponse = call.read().context("Error deleting evaluations")?;
+    ctx.println(match deleted.count {
+        0 => "No evaluations were deleted".to_string(),
+        1 => "Successfully deleted 1 evaluation".to_string(),
+        count => format!("Successfully deleted {count} evaluations"),
+    });
+    Ok(OK)
 }
 
 /// List evaluations

@@ -4,6 +4,7 @@ use crate::cli::api_config::GeneralFlags;
 use crate::cli::context::Ctx;
 use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
 use crate::cli::http_client::escape;
+use crate::cli::lookup;
 
 commands! {
     /// `system …`
@@ -107,7 +108,7 @@ pub struct MonitorArgs {
     /// Lowest level to show: trace, debug, info, warn or error
     #[arg(long, value_name = "LEVEL", default_value = "info")]
     log_level: String,
-    /// Show the log of the client with this node id
+    /// Show the log of the client with this name or node id
     #[arg(long, value_name = "NODE")]
     node_id: Option<String>,
     /// Show the log of the server with this name or id
@@ -125,12 +126,22 @@ pub struct MonitorArgs {
 
 pub fn monitor(ctx: &mut Ctx, args: &MonitorArgs) -> CommandResult {
     let client = ctx.client(&args.general)?;
+    let is_prefix =
+        |id: &str| id.len() < 36 && id.chars().all(|c| c.is_ascii_hexdigit() || c == '-');
+    // A name such as `c1` looks like the beginning of an id, too.
+    let node = args
+        .node_id
+        .as_ref()
+        .filter(|id| id.len() >= 8 && is_prefix(id));
+    let node = node
+        .and_then(|prefix| lookup::node(&client, prefix, "").ok())
+        .map(|node| node.id);
     let call = client
         .get("/v1/agent/monitor")
         .query("log_level", &args.log_level)
         .query("log_json", args.json)
         .query("plain", true)
-        .query_opt("node_id", args.node_id.as_ref())
+        .query_opt("node_id", node.or(args.node_id.clone()))
         .query_opt("server_id", args.server_id.as_ref());
     call.copy_to(&mut ctx.out).map_err(|error| {
         CommandError::new(format!(

@@ -58,6 +58,7 @@ pub mod snapshot;
 pub mod status;
 pub mod testnet;
 pub mod tls;
+mod top;
 pub mod var;
 pub mod volume;
 pub mod why;
@@ -71,6 +72,7 @@ commands! {
         DemoApp(demo::AppArgs) => demo::app,
         Status(status::StatusArgs) => status::status,
         Why(why::WhyArgs) => why::why,
+        Top(top::TopArgs) => top::top,
         /// Run, change and inspect jobs
         #[command(subcommand)]
         Job(job::Command) => job::Command::run,

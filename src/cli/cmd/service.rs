@@ -17,6 +17,7 @@ commands! {
     Command {
         List(ListArgs) => list,
         Info(InfoArgs) => info,
+        Delete(DeleteArgs) => delete,
     }
 }
 
@@ -43,6 +44,32 @@ pub struct InfoArgs {
     format: FormatFlags,
     #[command(flatten)]
     general: GeneralFlags,
+}
+
+/// Remove an instance of a service from the catalog
+#[derive(Debug, clap::Args)]
+pub struct DeleteArgs {
+    /// Name of the service
+    service: String,
+    /// Id of the instance, as service info -verbose shows it
+    instance: String,
+    #[command(flatten)]
+    general: GeneralFlags,
+}
+
+fn delete(ctx: &mut Ctx, args: &DeleteArgs) -> CommandResult {
+    let client = ctx.client(&args.general)?;
+    let path = format!(
+        "/v1/service/{}/{}",
+        escape(&args.service),
+        escape(&args.instance)
+    );
+    client
+        .delete(path)
+        .send()
+        .context("Error deleting service registration")?;
+    ctx.println("Successfully deleted service registration");
+    Ok(OK)
 }
 
 fn stubs(client: &Client) -> Result<Vec<ServiceNamespaceStub>, CommandError> {

@@ -98,7 +98,7 @@ fn node_named(client: &Client, name: &str) -> Result<Option<String>, CommandErro
 }
 
 /// Formats the explanation.
-fn render(ctx: &Ctx, why: &Why) -> String {
+pub fn render(ctx: &Ctx, why: &Why) -> String {
     let mut text = wrapped("", &why.summary);
     // An allocation's reasons follow below.
     if why.kind != WhyKind::Allocation {

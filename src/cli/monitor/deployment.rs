@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::block::Block;
 use super::{OUTAGE_MAX, POLL_INTERVAL, WAIT, is_transient};
+use crate::cli::cmd;
 use crate::cli::context::Ctx;
 use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
 use crate::cli::format;
@@ -12,6 +13,7 @@ use crate::cli::output::section;
 use crate::cli::show;
 use crate::http::dto::alloc::AllocListStub;
 use crate::http::dto::deployment::Deployment;
+use crate::model::why::Why;
 
 /// The interval between frames of the spinner.
 const TICK: Duration = Duration::from_millis(100);
@@ -26,6 +28,12 @@ pub fn monitor(ctx: &mut Ctx, client: &Client, id: &str, verbose: bool) -> Comma
     if ended.status == "successful" || !has_ended(&ended.status) {
         return Ok(OK);
     }
+    if ended.status == "failed"
+        && let Some(why) = why_unhealthy(client, id)
+    {
+        let text = cmd::why::render(ctx, &why);
+        ctx.err.println(format!("\n{}", text.trim_end()));
+    }
     if rolls_back(&ended)
         && let Some(next) = rollback(client, &ended)?
     {
@@ -38,6 +46,26 @@ pub fn monitor(ctx: &mut Ctx, client: &Client, id: &str, verbose: bool) -> Comma
         wait_for_end(ctx, client, &next, verbose)?;
     }
     Ok(1)
+}
+
+/// Explains an unhealthy allocation of a deployment, with the end of its log. `None`: there is none, or
+/// the agent cannot tell, as one of Nomad.
+fn why_unhealthy(client: &Client, deployment: &str) -> Option<Why> {
+    let allocs: Vec<AllocListStub> = client
+        .get(format!("/v1/deployment/allocations/{deployment}"))
+        .read_newest()
+        .ok()?;
+    let is_unhealthy = |alloc: &&AllocListStub| {
+        alloc
+            .deployment_status
+            .as_ref()
+            .is_some_and(|status| status.healthy == Some(false))
+    };
+    let alloc = allocs.iter().find(is_unhealthy)?;
+    client
+        .get(format!("/v1/allocation/{}/why", alloc.id))
+        .read()
+        .ok()
 }
 
 fn wait_for_end(

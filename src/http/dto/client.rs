@@ -48,6 +48,15 @@ wire! {
         pub uptime: u64,
     }
 
+    /// The usage at one time. Nomad does not have it.
+    pub struct UsageSample {
+        /// MHz.
+        #[serde(rename = "CPUTicks")]
+        pub cpu_ticks: u32,
+        pub memory_bytes: u64,
+        pub timestamp: i64,
+    }
+
     /// The usage of a core since the last sample, in percent.
     pub struct HostCpuStats {
         #[serde(rename = "CPU")]

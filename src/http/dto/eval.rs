@@ -107,4 +107,17 @@ wire! {
         pub last_contact: i64,
         pub next_token: String,
     }
+
+    /// Which evaluations to delete: by id or by a filter expression.
+    pub struct EvalDeleteRequest {
+        #[serde(rename = "EvalIDs")]
+        pub eval_ids: Option<Vec<String>>,
+        pub filter: String,
+    }
+
+    /// How many evaluations were deleted.
+    pub struct EvalDeleteResponse {
+        pub count: u64,
+        pub index: u64,
+    }
 }

@@ -1,25 +1,20 @@
-//! `/v1/agent/…`: configuration, members, health, keyring and log of the agent.
+//! `/v1/agent/…`: configuration, members, health and keyring of the agent.
 
 use std::collections::BTreeMap;
 
-use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
-use futures_util::stream;
 use serde_json::json;
 
-use crate::env::log::{Format, Level, LogNext};
 use crate::http::context::Ctx;
 use crate::http::dto::agent::*;
-use crate::http::dto::client::StreamFrame;
 use crate::http::dto::convert;
 use crate::http::error::HttpError;
-use crate::http::handle::StreamingResponse;
 use crate::http::respond;
 use crate::model::Access;
 use crate::model::member::Member;
 use crate::model::trust::Order;
-use crate::rpc::{AgentError, AgentInfo, Health, KeyringOp, Read};
+use crate::rpc::{AgentError, AgentInfo, Health, KeyringOp};
 
 use super::removal;
 
@@ -39,8 +34,9 @@ pub(super) async fn agent(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> 
         "health" => health(ctx),
         "join" => join(ctx).await,
         "force-leave" => force_leave(ctx).await,
-        "monitor" => monitor(ctx),
-        "reload" | "host" | "schedulers" | "schedulers/config" | "monitor/export" => {
+        "monitor" => super::monitor::monitor(ctx).await,
+        "reload" => reload(ctx).await,
+        "host" | "schedulers" | "schedulers/config" | "monitor/export" => {
             Err(HttpError::unavailable(&format!("/v1/agent/{tail}")))
         }
         _ if let Some(action) = tail.strip_prefix("keyring/") => keyring(ctx, action).await,
@@ -312,81 +308,9 @@ async fn force_leave(ctx: &Ctx) -> Result<Response, HttpError> {
     }
 }
 
-/// Streams the agent's log: first the lines in the buffer, then new ones.
-fn monitor(ctx: &Ctx) -> Result<Response, HttpError> {
-    ctx.require_get()?;
-    let level: Level = match ctx.params.text("log_level") {
-        "" => Level::Info,
-        word => word
-            .parse()
-            .map_err(|_| HttpError::bad_request(format!("Unknown log level: {word}")))?,
-    };
-    let plain = ctx.params.flag("plain", false)?;
-    let format = if ctx.params.flag("log_json", false)? {
-        Format::Json
-    } else {
-        Format::Text
-    };
-    for param in ["node_id", "server_id"] {
-        let id = ctx.params.text(param);
-        let own = ctx.app.agent.info();
-        let is_own = id == own.name
-            || id == "leader"
-            || own.node_id.is_some_and(|node| node.to_string() == id);
-        if !id.is_empty() && !is_own {
-            return Err(HttpError::unavailable(
-                "the log of another agent (send the request to that agent)",
-            ));
-        }
-    }
-    let (clock, token) = (ctx.app.env.clock.clone(), ctx.token.clone());
-    let revoked = ctx.revoked(None, Read::Authorize(Access::ReadAgent));
-    let lines = ctx.app.agent.logs().subscribe(level);
-    let body = Body::from_stream(stream::unfold(
-        (lines, revoked),
-        move |(mut lines, mut revoked)| {
-            let (clock, token) = (clock.clone(), token.clone());
-            async move {
-                let heartbeat = std::time::Duration::from_secs(10);
-                let text = tokio::select! {
-                    biased;
-                    () = token.cancelled() => return None,
-                    () = &mut revoked => return None,
-                    next = lines.next() => match next {
-                        LogNext::Line(line) => format!("{}\n", line.format(format).trim_start()),
-                        LogNext::Dropped(n) => format!("[{n} lines dropped: the reader is too slow]\n"),
-                    },
-                    () = clock.sleep(heartbeat) => String::new(),
-                };
-                Some((encode_line(text, plain), (lines, revoked)))
-            }
-        },
-    ));
-    let kind = if plain {
-        "text/plain"
-    } else {
-        "application/json"
-    };
-    let mut response = respond::content(kind, body);
-    response.extensions_mut().insert(StreamingResponse);
-    Ok(response)
-}
-
-/// A line as plain text or as a frame; an empty one is a heartbeat.
-fn encode_line(text: String, plain: bool) -> Result<Bytes, std::io::Error> {
-    if plain {
-        return Ok(Bytes::from(text));
-    }
-    let frame = if text.is_empty() {
-        StreamFrame::default()
-    } else {
-        StreamFrame {
-            data: text.into_bytes(),
-            file_event: "log".to_string(),
-            ..StreamFrame::default()
-        }
-    };
-    serde_json::to_vec(&frame)
-        .map(Bytes::from)
-        .map_err(std::io::Error::other)
+async fn reload(ctx: &Ctx) -> Result<Response, HttpError> {
+    ctx.require_put()?;
+    let reloaded = ctx.token.run_until_cancelled(ctx.app.agent.reload()).await;
+    reloaded.ok_or_else(|| HttpError::failed("the agent is shutting down"))??;
+    Ok(respond::empty(None))
 }

@@ -29,6 +29,7 @@ pub(super) async fn client(ctx: &Ctx, tail: &str) -> Result<Response, HttpError>
             "identity" => identity(ctx).await,
             _ => Err(HttpError::no_such_path()),
         },
+        Some(("stats", "history")) => history(ctx).await,
         Some(("fs", tail)) => fs::fs(ctx, tail).await,
         Some(("allocation", tail)) => allocation(ctx, tail).await,
         Some(("identity", "renew")) => renew_identity(ctx).await,
@@ -161,6 +162,31 @@ async fn stats(ctx: &Ctx) -> Result<Response, HttpError> {
         NodeResponse::Host(stats) => ctx.plain_json(&convert::host_stats(&stats)),
         other => Err(unexpected(&other)),
     }
+}
+
+/// The usage during the last hour: of the allocation `alloc_id`, or else of a machine.
+async fn history(ctx: &Ctx) -> Result<Response, HttpError> {
+    ctx.require_get()?;
+    let (client, request) = match ctx.params.text("alloc_id") {
+        "" => (
+            requested_client(ctx, "", false).await?,
+            NodeRequest::HostHistory,
+        ),
+        id => {
+            let (alloc, client) = find(ctx, id, Capability::ReadJob).await?;
+            (client, NodeRequest::AllocHistory(vec![alloc.id]))
+        }
+    };
+    let samples = match client.request(request).await? {
+        NodeResponse::History(samples) => samples,
+        other => return Err(unexpected(&other)),
+    };
+    let shown = samples.iter().map(|sample| UsageSample {
+        timestamp: i64::from(sample.time) * 1_000_000_000,
+        cpu_ticks: sample.cpu_mhz,
+        memory_bytes: sample.memory_bytes,
+    });
+    ctx.plain_json(&shown.collect::<Vec<_>>())
 }
 
 async fn alloc_stats(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {

@@ -5,23 +5,26 @@ use std::collections::BTreeSet;
 use axum::http::Method;
 use axum::response::Response;
 
+use crate::http::context::unexpected_reply;
 use crate::http::context::{Ctx, body};
 use crate::http::dto::convert;
 use crate::http::dto::eval::{EvalCountResponse, Evaluation as EvalJson};
+use crate::http::dto::eval::{EvalDeleteRequest, EvalDeleteResponse};
 use crate::http::error::HttpError;
 use crate::http::fields::fields_of;
 use crate::http::page::{Key, Listing, Page};
 use crate::http::respond::Meta;
+use crate::model::filter::Filter;
 use crate::model::why::Subject;
 use crate::model::{EvalId, Evaluation};
-use crate::rpc::Read;
+use crate::rpc::{CallResponse, Op, Read};
 
 use super::{as_value, has_prefix, uuid_of, why, write_json};
 
 /// `/v1/evaluations` and below.
 pub(super) async fn list(ctx: &Ctx, tail: Option<&str>) -> Result<Response, HttpError> {
     if tail.is_none() && ctx.method == Method::DELETE {
-        return Err(HttpError::unavailable("deleting evaluations by hand"));
+        return Box::pin(delete(ctx)).await;
     }
     ctx.require_get()?;
     let listing = Listing::of(&ctx.params)?;
@@ -68,6 +71,79 @@ pub(super) async fn list(ctx: &Ctx, tail: Option<&str>) -> Result<Response, Http
         }
         Some(_) => Err(HttpError::no_such_path()),
     }
+}
+
+/// How many evaluations one entry of the log deletes.
+const DELETE_BATCH: usize = 5000;
+
+async fn delete(ctx: &Ctx) -> Result<Response, HttpError> {
+    let request: EvalDeleteRequest = ctx.decode()?;
+    let named = request.eval_ids.unwrap_or_default();
+    let mut ids = match (&named[..], request.filter.as_str()) {
+        ([], "") => {
+            return Err(HttpError::bad_request(
+                "evals must be deleted by either ID or filter",
+            ));
+        }
+        ([], filter) => deletable(ctx, filter).await?,
+        (_, "") => existing(ctx, &named).await?,
+        _ => {
+            return Err(HttpError::bad_request(
+                "evals cannot be deleted by both ID and filter",
+            ));
+        }
+    };
+    let count = ids.len() as u64;
+    loop {
+        let batch = ids.split_off(ids.len().saturating_sub(DELETE_BATCH));
+        match ctx.call(Op::DeleteEvals(batch)).await? {
+            CallResponse::Done { .. } if !ids.is_empty() => {}
+            CallResponse::Done { index } => {
+                return ctx.json(&EvalDeleteResponse { count, index }, Meta::written(index));
+            }
+            other => return Err(unexpected_reply(&other)),
+        }
+    }
+}
+
+async fn existing(ctx: &Ctx, named: &[String]) -> Result<Vec<EvalId>, HttpError> {
+    let mut ids = BTreeSet::new();
+    for id in named {
+        let found = body!(ctx.read_now(Read::Eval(uuid_of(id, "eval")?)).await?, Eval);
+        ids.insert(found.ok_or_else(|| HttpError::failed("eval not found"))?.id);
+    }
+    Ok(ids.into_iter().collect())
+}
+
+/// The evaluations that match a filter and have no allocations.
+async fn deletable(ctx: &Ctx, filter: &str) -> Result<Vec<EvalId>, HttpError> {
+    let invalid = |error: &dyn std::fmt::Display| {
+        HttpError::bad_request(format!("failed to read filter expression: {error}"))
+    };
+    let filter = Filter::parse(filter).map_err(|error| invalid(&error))?;
+    let allocs = ctx
+        .read_now(Read::Allocs {
+            namespace: ctx.namespaces(),
+        })
+        .await?;
+    let used: BTreeSet<_> = body!(allocs, Allocs)
+        .iter()
+        .map(|alloc| alloc.eval_id)
+        .collect();
+    let evals = ctx
+        .read_now(Read::Evals {
+            namespace: ctx.namespaces(),
+        })
+        .await?;
+    let mut ids = Vec::new();
+    for eval in body!(evals, Evals)
+        .iter()
+        .filter(|eval| !used.contains(&eval.id))
+    {
+        let matches = filter.matches(&as_value(&convert::eval(eval)), fields_of::<EvalJson>());
+        ids.extend(matches.map_err(|error| invalid(&error))?.then_some(eval.id));
+    }
+    Ok(ids)
 }
 
 /// `/v1/evaluation/<id>` and below.

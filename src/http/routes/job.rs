@@ -54,7 +54,7 @@ pub(super) async fn jobs(ctx: &Ctx, tail: Option<&str>) -> Result<Response, Http
             list(ctx).await
         }
         Some("parse") => Box::pin(jobspec::parse(ctx)).await,
-        Some("statuses") => Err(HttpError::unavailable("/v1/jobs/statuses")),
+        Some("statuses") => Box::pin(super::job_statuses::statuses(ctx)).await,
         Some(_) => Err(HttpError::no_such_path()),
     }
 }

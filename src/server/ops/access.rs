@@ -227,6 +227,7 @@ fn of_op(view: &Snapshot, op: &Op) -> Vec<Access> {
         | Op::SetServices(..)
         | Op::RegisterServices(_)
         | Op::NodeRestarting(_) => Access::Open,
+        Op::DeleteEvals(_) => Access::Management,
         Op::DeleteVolumeClaim(op) => Access::Namespace(op.namespace.clone(), C::HostVolumeDelete),
         Op::DeleteService(op) => {
             Access::Namespace(op.namespace.clone(), C::DeleteServiceRegistration)

@@ -137,6 +137,7 @@ async fn dispatch(
         Op::TransferLeadership(to) => operator::transfer_leadership(call, to).await,
         Op::SnapshotChunk(piece) => snapshot::upload_piece(call, piece).await,
         Op::Restore(digest) => snapshot::restore(call, digest).await,
+        Op::DeleteEvals(evals) => operator::delete_evals(call, evals).await,
         Op::SystemGc => operator::collect(call).await,
         Op::RegisterNode(node) => client::register(call, *node).await,
         Op::UpdateAllocs(node, updates) => client::update(call, tasks, node, updates).await,

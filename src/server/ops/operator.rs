@@ -4,9 +4,10 @@ use uuid::Uuid;
 
 use super::CallCtx;
 use crate::consensus::{Consensus, ServerId, TransferError};
-use crate::model::ClusterView;
+use crate::model::{ClusterView, EvalId};
 use crate::rpc::api::{ApiError, CallResponse, RaftServer};
 use crate::server::leader::gc::{self, GcThresholds};
+use crate::state::command::Garbage;
 use crate::state::{Change, ChangeError, ChangeResult};
 
 /// Stores a configuration. If the modify index is not the expected one, that is no error: nothing
@@ -35,6 +36,31 @@ pub(super) async fn set_config(
 pub(super) async fn collect(call: &CallCtx<'_>) -> Result<CallResponse, ApiError> {
     let index = gc::collect(call.ctx, GcThresholds::FORCED).await?;
     Ok(CallResponse::Done { index })
+}
+
+/// The garbage collection finds allocations by their evaluation, so those that have any stay.
+pub(super) async fn delete_evals(
+    call: &CallCtx<'_>,
+    evals: Vec<EvalId>,
+) -> Result<CallResponse, ApiError> {
+    let view = call.ctx.snapshot();
+    if !view.scheduler_config().pause_eval_broker {
+        let text = "eval broker is enabled; eval broker must be paused to delete evals";
+        return Err(ApiError::Refused(text.to_string()));
+    }
+    if let Some(id) = evals
+        .iter()
+        .find(|id| !view.allocs_of_eval(**id).is_empty())
+    {
+        return Err(ApiError::Refused(format!(
+            "eval {id} is not safe to delete: it has allocations"
+        )));
+    }
+    call.done(Change::Collect(Garbage {
+        evals,
+        ..Garbage::default()
+    }))
+    .await
 }
 
 fn consensus<'a>(call: &CallCtx<'a>) -> Result<&'a Consensus, ApiError> {

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"runtime"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/nomad/api"
 )
@@ -38,6 +39,23 @@ func read[T, Meta any](value T, _ Meta, err error) T {
 func done(_ *api.WriteMeta, err error) {
 	if err != nil {
 		fail("%v", err)
+	}
+}
+
+// value is read for a call without metadata.
+func value[T any](value T, err error) T {
+	return read(value, 0, err)
+}
+
+// ok is done for a call without metadata.
+func ok(err error) {
+	done(nil, err)
+}
+
+// eventually waits until a condition holds.
+func eventually(what string, condition func() bool) {
+	for deadline := time.Now().Add(time.Minute); !condition(); time.Sleep(50 * time.Millisecond) {
+		holds(time.Now().Before(deadline), what)
 	}
 }
 

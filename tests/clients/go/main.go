@@ -35,6 +35,18 @@ var subjects = []subject{
 	{"variables", variables},
 	{"locks", locks},
 	{"keyring", keyring},
+	{"jobs", jobs},
+	{"allocations", allocations},
+	{"files", files},
+	{"deployments", deployments},
+	{"versions", versions},
+	{"launches", launches},
+	{"catalog", catalog},
+	{"evaluations", evaluations},
+	{"agent", agent},
+	{"operator", operator},
+	{"pools", pools},
+	{"nodes", nodes},
 }
 
 func main() {

@@ -14,6 +14,7 @@ use crate::cli::api_config::{ApiConfig, GeneralFlags};
 use crate::cli::context::Ctx;
 use crate::cli::error::{CommandError, CommandResult, OK};
 use crate::cli::http_client::{Call, Client, connect};
+use crate::cli::raw_mode::RawMode;
 use crate::env::Conn;
 use crate::http::dto::client::{ExecData, ExecInput, ExecOutput, TtySize};
 
@@ -91,36 +92,6 @@ pub fn run(ctx: &mut Ctx, client: &Client, flags: &TerminalFlags, call: Call<'_>
     let ended = client.block_on(session.run(ctx, &client.config, &call, tty));
     drop(raw);
     ended.map_err(|why| CommandError::new(format!("failed to exec into task: {why}")))
-}
-
-/// A terminal in raw mode; restored when dropped.
-struct RawMode(rustix::termios::Termios);
-
-impl RawMode {
-    fn enter() -> Result<Self, CommandError> {
-        let failed = |e: rustix::io::Errno| {
-            CommandError::new(format!(
-                "failed to exec into task: could not change the terminal mode: {e}"
-            ))
-        };
-        let stdin = std::io::stdin();
-        let before = rustix::termios::tcgetattr(&stdin).map_err(failed)?;
-        let mut raw = before.clone();
-        raw.make_raw();
-        rustix::termios::tcsetattr(&stdin, rustix::termios::OptionalActions::Now, &raw)
-            .map_err(failed)?;
-        Ok(Self(before))
-    }
-}
-
-impl Drop for RawMode {
-    fn drop(&mut self) {
-        let stdin = std::io::stdin();
-        let now = rustix::termios::OptionalActions::Now;
-        if let Err(error) = rustix::termios::tcsetattr(&stdin, now, &self.0) {
-            tracing::warn!(target: "cli", %error, "could not restore the terminal");
-        }
-    }
 }
 
 struct Session {

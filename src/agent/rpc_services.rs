@@ -1,0 +1,33 @@
+//! Chooses what an agent serves on its rpc port.
+
+use std::sync::Arc;
+
+use super::server_role::RunningServer;
+use crate::client::Client;
+use crate::rpc::serve::Services;
+use crate::rpc::{AgentApi, AgentService, AgentStreams, Api, ApiService, ConnKind, NodeService};
+
+/// The services on the rpc port.
+pub(super) fn rpc_services(
+    server: Option<&RunningServer>,
+    client: Option<&Client>,
+    agent: &Arc<dyn AgentApi>,
+    api: &Arc<dyn Api>,
+) -> Services {
+    let local = Arc::new(AgentService::new(agent.clone()));
+    let mut services = Services::new().with(ConnKind::Agent, local);
+    if let Some(server) = server {
+        let (own, forwarding) = (server.own.clone(), server.forwarding.clone());
+        let api = ApiService::new(own, forwarding, server.root_keys.clone());
+        services = services
+            .with(ConnKind::Raft, server.consensus.service())
+            .with(ConnKind::Snapshot, server.consensus.service())
+            .with(ConnKind::Api, Arc::new(api));
+    }
+    let client = client.map(|client| Arc::new(NodeService::new(Arc::new(client.clone()))));
+    if let Some(client) = &client {
+        services = services.with(ConnKind::Node, client.clone());
+    }
+    let (agent, api) = (agent.clone(), api.clone());
+    services.with_streams(Arc::new(AgentStreams { agent, api, client }))
+}
