@@ -163,7 +163,8 @@ impl RequestHandler {
         self.origins.check(&parts)?;
         self.check_attempts(&parts, from).await?;
         let mut app = self.app.clone();
-        let caller = if page_form::is_form(&parts.method, parts.uri.path()) {
+        let of_page = identity::api_path_of_page(parts.uri.path()).filter(|_| app.pages.is_some());
+        let caller = if of_page.is_some() || page_form::is_form(&parts.method, parts.uri.path()) {
             identity::page_viewer(&parts.headers)
         } else {
             identity::caller(&parts.headers)
@@ -183,7 +184,7 @@ impl RequestHandler {
             response_budget: self.response_budget.clone(),
             kept_json: self.kept_json.clone(),
             method: parts.method,
-            path: parts.uri.path().to_owned(),
+            path: of_page.unwrap_or(parts.uri.path()).to_owned(),
             params,
             raw_query: parts.uri.query().unwrap_or_default().to_owned(),
             headers: if waits {

@@ -70,6 +70,20 @@ pub(super) fn page_viewer(headers: &HeaderMap) -> Caller {
     }
 }
 
+/// The path in the API for one below `/ui/v1/`, to which browsers send their cookie. Only what a form
+/// cannot do is there: downloads and terminals.
+pub(super) fn api_path_of_page(path: &str) -> Option<&str> {
+    let api = path.strip_prefix("/ui")?;
+    let parts: Vec<_> = api.strip_prefix("/v1/")?.split('/').collect();
+    let is_offered = matches!(
+        parts[..],
+        ["client", "fs", "cat" | "logs", _]
+            | ["client", "allocation", _, "exec"]
+            | ["job", _, .., "action"]
+    );
+    is_offered.then_some(api)
+}
+
 /// The header that sets or removes the cookie. `https`: whether the agent speaks TLS.
 pub(super) fn cookie(secret: Option<Secret>, https: bool) -> String {
     let secure = if https { "; Secure" } else { "" };

@@ -37,6 +37,7 @@ mod params;
 mod respond;
 mod response_budget;
 mod routes;
+mod screen;
 mod serve;
 mod socket;
 mod tls;

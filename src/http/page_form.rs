@@ -50,7 +50,10 @@ impl RequestHandler {
             "DELETE" => Method::DELETE,
             other => return Err(HttpError::bad_request(format!("no form uses {other:?}"))),
         };
-        let target = fields.text("target");
+        // The field `name` stands for `{name}` in the target, and `key` for `{key}` in pointers.
+        let target = &fields
+            .text("target")
+            .replace("{name}", &encoded(fields.text("name")));
         if !target.starts_with("/v1/") {
             return Err(HttpError::bad_request("a form needs a request to the API"));
         }
@@ -61,7 +64,7 @@ impl RequestHandler {
         };
         for (pointer, text) in fields.pairs() {
             if pointer.starts_with('/') {
-                set(&mut body, pointer, text);
+                set(&mut body, pointer, fields.text("key"), text);
             }
         }
         let back = fields.text("back");
@@ -74,28 +77,57 @@ impl RequestHandler {
         }
     }
 
-    /// Plans or registers the job whose file is in the fields.
+    /// Checks, plans or registers the job whose file is in the fields.
     async fn run_job(
         &self,
         ctx: &Ctx,
         fields: &Params,
         from: SocketAddr,
     ) -> Result<Response, HttpError> {
-        let text = fields.get("text").unwrap_or_default();
-        let failed = async |error: String| {
-            let fields = [("text", text.to_string()), ("error", error)];
-            page(ctx, StatusCode::BAD_REQUEST, &fields).await
+        // Browsers send line breaks as CRLF.
+        let [text, variables] = ["text", "variables"]
+            .map(|key| fields.get(key).unwrap_or_default().replace("\r\n", "\n"));
+        let is_check = fields.text("action") == "check";
+        let show = async |status, result: (&str, String)| {
+            let [text, variables, namespace] = ["text", "variables", "namespace"]
+                .map(|key| (key, fields.get(key).unwrap_or_default().to_string()));
+            page(ctx, status, &[text, variables, namespace, result]).await
         };
-        let parse = json!({"JobHCL": text, "Canonicalize": true});
-        let parsed = self.send(ctx, from, Method::PUT, "/v1/jobs/parse", &parse);
-        let job = match parsed.await {
+        let status = if is_check {
+            StatusCode::OK
+        } else {
+            StatusCode::BAD_REQUEST
+        };
+        let failed = async |error: String| show(status, ("error", error)).await;
+        let parse = json!({"JobHCL": text, "Variables": variables, "Canonicalize": true});
+        let target = format!(
+            "/v1/jobs/parse?namespace={}",
+            encoded(fields.text("namespace"))
+        );
+        let parsed = self.send(ctx, from, Method::PUT, &target, &parse);
+        let mut job = match parsed.await {
             Ok(job) => job,
             Err(error) => return failed(error).await,
         };
+        // A job that is edited stays in its namespace, which its file need not name.
+        if !fields.text("namespace").is_empty() {
+            job["Namespace"] = fields.text("namespace").into();
+        }
         let name = |key: &str| job[key].as_str().unwrap_or_default().to_string();
         let (id, namespace) = (encoded(&name("ID")), encoded(&name("Namespace")));
+        if is_check {
+            let (target, body) = (
+                format!("/v1/validate/job?namespace={namespace}"),
+                json!({"Job": job}),
+            );
+            let checked = self.send(ctx, from, Method::PUT, &target, &body).await;
+            let error =
+                checked.map(|found| found["Error"].as_str().unwrap_or_default().to_string());
+            return failed(error.unwrap_or_else(|error| error)).await;
+        }
         if fields.text("action") == "run" {
-            let mut body = json!({"Job": job, "Submission": {"Source": text, "Format": "hcl2"}});
+            let source = json!({"Source": text, "Variables": variables, "Format": "hcl2"});
+            let mut body = json!({"Job": job, "Submission": source});
             // Nobody else may have changed the job since the plan was shown.
             if let Ok(index) = fields.text("index").parse::<u64>() {
                 body["EnforceIndex"] = true.into();
@@ -111,10 +143,7 @@ impl RequestHandler {
         let target = format!("/v1/job/{id}/plan?namespace={namespace}");
         let body = json!({"Job": job, "Diff": true});
         match self.send(ctx, from, Method::PUT, &target, &body).await {
-            Ok(plan) => {
-                let fields = [("text", text.to_string()), ("plan", plan.to_string())];
-                page(ctx, StatusCode::OK, &fields).await
-            }
+            Ok(plan) => show(StatusCode::OK, ("plan", plan.to_string())).await,
             Err(error) => failed(error).await,
         }
     }
@@ -161,20 +190,18 @@ impl RequestHandler {
     }
 }
 
-/// Sets a value at a JSON pointer, such as `/Meta/input`. Numbers and booleans are written as such.
-fn set(body: &mut Value, pointer: &str, text: &str) {
+/// Sets a value at a JSON pointer, such as `/Meta/input`.
+fn set(body: &mut Value, pointer: &str, named: &str, text: &str) {
     let mut at = body;
     for key in pointer.split('/').skip(1) {
         if !at.is_object() {
             *at = json!({});
         }
-        at = &mut at[key];
+        at = &mut at[if key == "{key}" { named } else { key }];
     }
-    // The metadata of a dispatch is always text.
-    let is_text = pointer.starts_with("/Meta/");
-    *at = match serde_json::from_str::<Value>(text) {
-        Ok(value @ (Value::Number(_) | Value::Bool(_))) if !is_text => value,
-        Ok(_) | Err(_) => text.into(),
+    *at = match (pointer, text.trim().parse::<i64>()) {
+        ("/Count" | "/JobVersion", Ok(number)) => number.into(),
+        _ => text.into(),
     };
 }
 
@@ -223,9 +250,9 @@ mod tests {
         for (pointer, text) in [
             ("/Count", "3"),
             ("/Meta/number", "3"),
-            ("/Meta/name", "a b"),
+            ("/Meta/{key}", "a b"),
         ] {
-            set(&mut body, pointer, text);
+            set(&mut body, pointer, "name", text);
         }
         let expected = json!({
             "Target": {"Group": "web"}, "Count": 3, "Meta": {"number": "3", "name": "a b"},

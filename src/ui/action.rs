@@ -46,6 +46,13 @@ impl Action {
         Self { fields, ..self }
     }
 
+    /// The viewer fills in a field: a JSON pointer, `name` for `{name}` in the target, or `key` for
+    /// `{key}` in pointers.
+    pub(super) fn field(mut self, name: &str, label: &str) -> Self {
+        self.fields.push((name.to_string(), label.to_string()));
+        self
+    }
+
     /// The viewer has to confirm it.
     pub(super) fn ends(self, what: String) -> Self {
         Self {
@@ -63,7 +70,7 @@ impl Action {
                 input type="hidden" name="body" value=(self.body);
                 input type="hidden" name="back" value=(back);
                 @for (pointer, label) in &self.fields {
-                    label { (label) " " input name=(pointer); }
+                    label { (label) " " input name=(pointer) autocomplete="off" required[!pointer.starts_with('/')]; }
                 }
                 (button)
             }

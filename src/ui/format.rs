@@ -17,7 +17,7 @@ pub(super) fn badge(status: &str) -> Markup {
 fn status_class(status: &str) -> &'static str {
     match status {
         "running" | "ready" | "successful" | "eligible" | "alive" | "healthy" | "success"
-        | "passing" | "leader" | "voter" => "good",
+        | "passing" | "leader" | "voter" | "stable" => "good",
         "pending" | "initializing" | "blocked" | "paused" | "ineligible" | "draining"
         | "leaving" | "unknown" | "disconnected" | "starting" | "learner" | "degraded" => "wait",
         "failed" | "lost" | "down" | "unhealthy" | "failure" | "evict" => "bad",

@@ -16,14 +16,24 @@ const SCRIPT: &str = include_str!("assets/tumen.js");
 const ICON: &str = include_str!("assets/icon.svg");
 
 /// The static files: name, media type, content.
-const FILES: [(&str, &str, &str); 3] = [
+const FILES: [(&str, &str, &str); 5] = [
     ("style.css", "text/css; charset=utf-8", STYLE),
     ("tumen.js", "text/javascript; charset=utf-8", SCRIPT),
+    (
+        "editor.js",
+        "text/javascript; charset=utf-8",
+        include_str!("assets/editor.js"),
+    ),
+    (
+        "terminal.js",
+        "text/javascript; charset=utf-8",
+        include_str!("assets/terminal.js"),
+    ),
     ("icon.svg", "image/svg+xml", ICON),
 ];
 
 /// The entries of the navigation: section, address, name, keyboard shortcut after `g`.
-const SECTIONS: [(&str, &str, &str, &str); 8] = [
+const SECTIONS: [(&str, &str, &str, &str); 9] = [
     ("overview", "/ui/", "Overview", "o"),
     ("jobs", "/ui/jobs", "Jobs", "j"),
     ("allocations", "/ui/allocations", "Allocations", "a"),
@@ -32,6 +42,7 @@ const SECTIONS: [(&str, &str, &str, &str); 8] = [
     ("variables", "/ui/variables", "Variables", "b"),
     ("clients", "/ui/clients", "Clients", "c"),
     ("servers", "/ui/servers", "Servers", "s"),
+    ("settings", "/ui/namespaces", "Settings", "n"),
 ];
 
 /// The other keyboard shortcuts, which the help lists.

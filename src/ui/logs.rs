@@ -92,7 +92,7 @@ impl Log {
             )
         };
         let raw = format!(
-            "/v1/client/fs/logs/{}?task={}&type={}&plain=true",
+            "/ui/v1/client/fs/logs/{}?task={}&type={}&plain=true",
             self.alloc.id,
             encoded(&self.task),
             self.kind()

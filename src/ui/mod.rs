@@ -229,7 +229,8 @@ async fn view(source: &Source, request: &PageRequest) -> Result<PageResult, Page
     };
     let id = address.map(decoded);
     let view = match (noun, id.as_deref()) {
-        ("" | "overview" | "topology", None) => pages::overview(source).await?,
+        ("" | "overview", None) => pages::overview(source).await?,
+        ("topology", None) => pages::topology(source, request).await?,
         ("jobs", None) => pages::jobs(source, request).await?,
         ("jobs", Some(_)) => pages::job(source, address.unwrap_or_default(), request).await?,
         ("allocations", None) => pages::allocs(source, request).await?,
@@ -244,10 +245,17 @@ async fn view(source: &Source, request: &PageRequest) -> Result<PageResult, Page
         ("evaluations", Some(id)) => pages::eval(source, id, request).await?,
         ("deployments", None) => pages::deployments(source, request).await?,
         ("deployments", Some(id)) => pages::deployment(source, id, request).await?,
-        ("run", None) => pages::run(&[]),
+        ("run", None) => pages::editor(source, request).await?,
+        ("versions", Some(_)) => pages::versions(source, address.unwrap_or_default()).await?,
+        ("files", Some(id)) => pages::files(source, id, request).await?,
+        ("terminal", Some(id)) => pages::terminal(source, id).await?,
+        ("namespaces", None) => pages::namespaces(source).await?,
+        ("volumes", None) => pages::volumes(source, request).await?,
+        ("tokens", None) => pages::tokens(source, request).await?,
         ("services", None) => pages::services(source, request).await?,
         ("services", Some(name)) => pages::service(source, name, request).await?,
         ("variables", None) => pages::variables(source, request).await?,
+        ("variables", Some(path)) => pages::variable(source, path, request).await?,
         ("sign-in", None) => sign_in::page(&source.ui, request).await,
         ("search", None) => return search::search(source, request.text("q")).await,
         _ => {

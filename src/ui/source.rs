@@ -98,7 +98,9 @@ impl Source {
         let mut dependencies = self.dependencies.lock();
         dependencies.leaderless |= !reply.known_leader;
         // The Raft configuration has no index; `local_changed` reports a new leader.
-        if read != Read::Raft {
+        if read == Read::ClusterHealth {
+            dependencies.samples = true;
+        } else if read != Read::Raft {
             dependencies.reads.push((read, reply.index));
         }
         drop(dependencies);

@@ -22,6 +22,7 @@ mod provider;
 #[allow(dead_code, reason = "it is shared with other tests")]
 mod secured_agent;
 mod sign_in;
+mod work;
 
 use agent::{Agent, LONG};
 use driver::Browser;
@@ -64,6 +65,14 @@ fn pages(agent: &Agent) -> Vec<(&'static str, String)> {
         ("", "/ui/servers".to_string()),
         ("", "/ui/services".to_string()),
         ("", "/ui/run".to_string()),
+        ("", "/ui/topology".to_string()),
+        ("", "/ui/namespaces".to_string()),
+        ("", "/ui/volumes".to_string()),
+        ("", "/ui/tokens".to_string()),
+        ("", "/ui/variables".to_string()),
+        ("", "/ui/versions/web@default".to_string()),
+        ("", format!("/ui/files/{}", agent.alloc_of("web"))),
+        ("", format!("/ui/terminal/{}", agent.alloc_of("web"))),
         ("", "/ui/search?q=e".to_string()),
         ("", "/ui/nothing-here".to_string()),
     ]

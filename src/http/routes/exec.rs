@@ -18,6 +18,7 @@ use crate::http::context::Ctx;
 use crate::http::dto::client::{self as dto, ExecData, ExecResult};
 use crate::http::error::HttpError;
 use crate::http::respond;
+use crate::http::screen;
 use crate::model::{Allocation, Capability, JobKey, Purpose, Task};
 use crate::rpc::Read;
 use crate::rpc::node::{ExecInput, ExecOpen, ExecOutput, ExecStream};
@@ -62,7 +63,12 @@ async fn upgrade(
         ));
     };
     let handshake = ctx.params.flag("ws_handshake", false)?;
-    let exec = open.await;
+    let as_screen = ctx.params.flag("screen", false)?;
+    let mut exec = open.await;
+    if as_screen {
+        exec = exec
+            .map(|(stream, revoked)| (screen::emulate(stream, &ctx.app.env, &ctx.tasks), revoked));
+    }
     let token = ctx.token.clone();
     let started = ctx.tasks.spawn("http-exec", async move {
         session(upgrade, exec, handshake, token).await;

@@ -49,7 +49,7 @@ function morph(from, to) {
     for (const { name, value } of [...to.attributes]) {
       if (from.getAttribute(name) !== value) from.setAttribute(name, value);
     }
-    if (!from.hasAttribute("data-log")) morphChildren(from, to);
+    if (!from.matches("[data-log], [data-own]")) morphChildren(from, to);
   }
 }
 

@@ -104,25 +104,25 @@ pub(in crate::ui) async fn alloc(
         Some((id, task)) => (id, Some(task)),
         None => (address, None),
     };
-    let id: AllocId = id_of(id, "allocation")?;
-    let Some(alloc) = body!(source.read(Read::Alloc(id)).await?, Alloc) else {
-        return Err(PageError::NotFound(format!("There is no allocation {id}.")));
-    };
+    let alloc = find(source, id).await?;
+    let id = alloc.id;
     let now = source.now();
     let node = source.node_of(&alloc).await;
     let log = Log::of(&alloc, node.clone(), request, task_name);
     // Concurrently, so that an unresponsive client delays the page only once.
-    let (usage, checks, why) = tokio::join!(
+    let (charts, usage, checks, why) = tokio::join!(
+        super::charts::of_allocs(source, std::slice::from_ref(&alloc)),
         task::usage(source, &alloc, node.as_deref()),
         task::checks(source, &alloc, node.as_deref()),
         why(source, Subject::Alloc(id)),
     );
     let mut view = View::new("allocations", alloc.name.clone())
-        .part("head", head(&alloc))
+        .part("head", head(&alloc, "allocations"))
         .part_if("why", why?)
         .part_if("actions", alloc_actions(&alloc))
         .part("facts", alloc_facts(&alloc, now))
         .part("tasks", task::table(&alloc, usage, now))
+        .part_if("charts", charts)
         .part_if("checks", checks)
         .part_if("ports", ports(&alloc))
         .part_if(logs::PART, log.as_ref().map(|log| log.show("")))
@@ -132,12 +132,26 @@ pub(in crate::ui) async fn alloc(
     Ok(view)
 }
 
-fn head(alloc: &Allocation) -> Markup {
+pub(super) async fn find(source: &Source, id: &str) -> Result<Arc<Allocation>, PageError> {
+    let id: AllocId = id_of(id, "allocation")?;
+    let Some(alloc) = body!(source.read(Read::Alloc(id)).await?, Alloc) else {
+        return Err(PageError::NotFound(format!("There is no allocation {id}.")));
+    };
+    Ok(alloc)
+}
+
+/// The heading of an allocation's pages. `current`: the noun in the address of this one.
+pub(super) fn head(alloc: &Allocation, current: &str) -> Markup {
     html! {
         p.crumb {
             a href="/ui/jobs" { "Jobs" } " / " (job_link(&alloc.job_key())) " / " (alloc.group)
         }
         h1 { (alloc.name) " " (status(alloc)) }
+        div.tabs {
+            @for (noun, title) in [("allocations", "Overview"), ("files", "Files"), ("terminal", "Terminal")] {
+                a href={ "/ui/" (noun) "/" (alloc.id) } aria-current=[(noun == current).then_some("page")] { (title) }
+            }
+        }
     }
 }
 
@@ -160,7 +174,18 @@ fn alloc_actions(alloc: &Allocation) -> Option<Markup> {
         json!({}),
         format!("tumen alloc stop {}", id.short()),
     );
+    let signal = Action::put(
+        "Signal",
+        format!("/v1/client/allocation/{id}/signal"),
+        json!({}),
+        format!("tumen alloc signal -s SIGNAL {}", id.short()),
+    );
     let all = [
+        signal
+            .field("/Signal", "signal, such as SIGHUP")
+            .ends(format!(
+                "This sends a signal to the tasks of {name}; by default SIGKILL."
+            )),
         restart.ends(format!("This restarts the tasks of {name}.")),
         stop.ends(format!(
             "This ends {name}. The scheduler places another one if the job needs it."

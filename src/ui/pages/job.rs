@@ -140,7 +140,7 @@ fn counts(job: &Job, summary: &JobSummary) -> (u32, u32) {
 
 /// Reads the job at `<id>@<namespace>` or `<id>`, which the name of a tab in Nomad's UI may follow.
 /// The address is percent-encoded.
-async fn find(source: &Source, address: &str) -> Result<Arc<Job>, PageError> {
+pub(super) async fn find(source: &Source, address: &str) -> Result<Arc<Job>, PageError> {
     let parts = ["/deployments", "/allocations", "/evaluations", "/versions"];
     let without_part = parts.iter().find_map(|part| address.strip_suffix(part));
     let (mut id, mut namespace) = Default::default();
@@ -179,7 +179,10 @@ pub(in crate::ui) async fn job(
     let mut allocs = body!(source.read(Read::JobAllocs(key.clone())).await?, Allocs);
     allocs.retain(|alloc| alloc.belongs_to(&job));
     let mut evals = body!(source.read(Read::JobEvals(key.clone())).await?, Evals);
-    let why = why(source, Subject::Job(key)).await?;
+    let (why, charts) = tokio::join!(
+        why(source, Subject::Job(key)),
+        super::charts::of_allocs(source, &allocs)
+    );
     evals.sort_by_key(|e| std::cmp::Reverse(e.create_index));
     let older = evals.len().saturating_sub(EVALS_SHOWN);
     evals.truncate(EVALS_SHOWN);
@@ -195,10 +198,11 @@ pub(in crate::ui) async fn job(
     };
     Ok(View::new("jobs", job.spec.id.to_string())
         .part("head", head(&job, &summary))
-        .part_if("why", why)
+        .part_if("why", why?)
         .part("actions", job_actions(&job, &summary))
         .part("facts", job_facts(&job, now))
         .part("groups", groups(&job, &summary))
+        .part_if("charts", charts)
         .part_if("deployment", latest(&deployments, now))
         .part("allocations", allocations)
         .part("evaluations", evaluations)
@@ -223,6 +227,7 @@ fn head(job: &Job, summary: &JobSummary) -> Markup {
     html! {
         p.crumb { a href="/ui/jobs" { "Jobs" } }
         h1 { (job.spec.name) " " (status(job, summary)) }
+        (tabs(&job.key(), "Overview"))
         @if let Some(ui) = &job.spec.ui {
             p { (ui.description) }
             p { @for (label, url) in &ui.links {
@@ -230,6 +235,21 @@ fn head(job: &Job, summary: &JobSummary) -> Markup {
                     a href=(url) rel="noreferrer noopener" { (label) } " "
                 }
             } }
+        }
+    }
+}
+
+/// The links between the pages of a job.
+pub(super) fn tabs(key: &JobKey, current: &str) -> Markup {
+    let (id, namespace) = (encoded(key.id.as_str()), encoded(key.namespace.as_str()));
+    let all = [
+        ("Overview", address(key)),
+        ("Versions", format!("/ui/versions/{id}@{namespace}")),
+        ("Edit", format!("{RUN}?job={id}&namespace={namespace}")),
+    ];
+    html! {
+        div.tabs {
+            @for (title, to) in all { a href=(to) aria-current=[(title == current).then_some("page")] { (title) } }
         }
     }
 }

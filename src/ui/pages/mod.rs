@@ -1,9 +1,11 @@
 //! The pages, with a file for each type of object.
 
 mod alloc;
+mod charts;
 mod children;
 mod deployment;
 mod eval;
+mod files;
 mod job;
 mod node;
 mod overview;
@@ -12,20 +14,29 @@ mod routes;
 mod run;
 mod servers;
 mod service;
+mod settings;
 mod task;
+mod terminal;
+mod topology;
 mod variable;
+mod versions;
 mod why;
 
 pub(super) use alloc::{alloc, allocs};
 pub(super) use deployment::{deployment, deployments};
 pub(super) use eval::{eval, evals};
+pub(super) use files::files;
 pub(super) use job::{address as job_address, job, jobs};
 pub(super) use node::{client, clients};
 pub(super) use overview::overview;
-pub(super) use run::run;
+pub(super) use run::{editor, run};
 pub(super) use servers::servers;
 pub(super) use service::{service, services};
-pub(super) use variable::variables;
+pub(super) use settings::{namespaces, tokens, volumes};
+pub(super) use terminal::terminal;
+pub(super) use topology::topology;
+pub(super) use variable::{variable, variables};
+pub(super) use versions::versions;
 
 use std::collections::BTreeSet;
 
@@ -81,6 +92,14 @@ fn filter<'n>(
             }
             button { "Filter" }
         }
+    }
+}
+
+/// The namespace of the one object that a page shows.
+fn namespace_of(request: &PageRequest) -> Namespace {
+    match request.text("namespace") {
+        "" => Namespace::default(),
+        named => named.into(),
     }
 }
 

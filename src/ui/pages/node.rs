@@ -35,7 +35,7 @@ pub(in crate::ui) async fn clients(
     ];
     let all = body!(source.read(Read::Nodes).await?, Nodes);
     let head = html! {
-        h1 { "Clients " span.count { (all.len()) } }
+        h1 { "Clients " span.count { (all.len()) } " " a.button href="/ui/topology" { "Topology" } }
         (filter("/ui/clients", request, &STATUSES, []))
     };
     let is_match = |n: &Arc<Node>| {
@@ -111,7 +111,11 @@ pub(in crate::ui) async fn client(
         p.crumb { a href="/ui/clients" { "Clients" } }
         h1 { (node.name) " " (status(&node)) }
     };
-    let (host, why) = tokio::join!(host(source, &node), why(source, Subject::Node(id)));
+    let (charts, host, why) = tokio::join!(
+        super::charts::of_node(source, &node),
+        host(source, &node),
+        why(source, Subject::Node(id))
+    );
     let allocs_running = allocs.iter().filter(|a| a.holds_resources()).count();
     let resources = resources(&node, &allocs, host.as_ref());
     let allocations = html! {
@@ -128,6 +132,7 @@ pub(in crate::ui) async fn client(
         .part("actions", node_actions(&node, allocs_running))
         .part("facts", node_facts(&node, now))
         .part("resources", resources)
+        .part_if("charts", charts)
         .part("drivers", driver_table(&node, now))
         .part("allocations", allocations)
         .part("events", events(&node, now))
@@ -177,6 +182,14 @@ fn node_actions(node: &Node, running: usize) -> Markup {
         let what = format!("This moves {running} allocations to other clients, within an hour.");
         all.push(drain("Drain", hour, "-enable").ends(what));
     }
+    let command = format!("tumen node meta apply -node-id={} KEY=VALUE", id.short());
+    let meta = Action::put(
+        "Set metadata",
+        format!("/v1/client/metadata?node_id={id}"),
+        json!({}),
+        command,
+    );
+    all.push(meta.field("key", "key").field("/Meta/{key}", "value"));
     actions(&format!("/ui/clients/{id}"), &all)
 }
 

@@ -3,8 +3,12 @@
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::{Column, Table, View, number, text};
+use super::{
+    Column, PageError, PageRequest, Source, Table, View, body, namespace_of, number, text,
+};
 use crate::http::dto::page::RUN;
+use crate::model::JobKey;
+use crate::rpc::Read;
 
 /// The job of an empty page.
 const EXAMPLE: &str = r#"job "web" {
@@ -29,7 +33,95 @@ const EXAMPLE: &str = r#"job "web" {
 }
 "#;
 
-/// `/ui/run`. `fields`: those of the form that was sent, with its result.
+/// Jobs to start from.
+const TEMPLATES: [(&str, &str); 5] = [
+    ("service", EXAMPLE),
+    ("batch", include_str!("../../../examples/batch.nomad.hcl")),
+    (
+        "periodic",
+        include_str!("../../../examples/periodic.nomad.hcl"),
+    ),
+    ("system", include_str!("../../../examples/system.nomad.hcl")),
+    (
+        "database",
+        include_str!("../../../examples/redis.nomad.hcl"),
+    ),
+];
+
+/// `/ui/run`, with a `template` or with the file of a `job`.
+pub(in crate::ui) async fn editor(
+    source: &Source,
+    request: &PageRequest,
+) -> Result<View, PageError> {
+    let id = request.text("job");
+    if id.is_empty() {
+        let template = TEMPLATES
+            .iter()
+            .find(|(name, _)| *name == request.text("template"));
+        return Ok(run(&[(
+            "text".into(),
+            template.map_or(EXAMPLE, |(_, text)| text).into(),
+        )]));
+    }
+    let key = JobKey::new(namespace_of(request), id);
+    let missing = || {
+        PageError::NotFound(format!(
+            "The cluster has no HCL file for the current version of `{id}`: it was scaled, \
+         or registered without one. Run your own copy of the file."
+        ))
+    };
+    let version = body!(source.read(Read::Job(key.clone())).await?, Job)
+        .ok_or_else(missing)?
+        .version;
+    let file = body!(
+        source.read(Read::JobSubmission { key, version }).await?,
+        Submission
+    );
+    let file = file
+        .filter(|file| file.format != "json")
+        .ok_or_else(missing)?;
+    let flags = file.variable_flags.iter().map(|(name, value)| {
+        // The flag of a list or a map is an expression.
+        if value.starts_with(['[', '{']) {
+            return format!("{name} = {value}\n");
+        }
+        let quoted = Value::from(value.replace("${", "$${").replace("%{", "%%{"));
+        format!("{name} = {quoted}\n")
+    });
+    let variables = flags.chain([file.variables]).collect();
+    let fields = [
+        ("text", file.source),
+        ("variables", variables),
+        ("namespace", namespace_of(request).to_string()),
+    ];
+    Ok(run(&fields.map(|(name, value)| (name.to_string(), value))))
+}
+
+/// The mistakes in a job file, each with the line that it is in.
+fn mistakes(error: &str, job: &str) -> Markup {
+    let line_of = |message: &str| {
+        let number: usize = message
+            .split_once("input.hcl:")?
+            .1
+            .split([',', ':'])
+            .next()?
+            .parse()
+            .ok()?;
+        Some((number, job.lines().nth(number.checked_sub(1)?)?))
+    };
+    html! {
+        div.warning role="alert" {
+            @for message in error.lines() {
+                p { (message) }
+                @if let Some((number, line)) = line_of(message) {
+                    p { button type="button" data-line=(number) { "Line " (number) } " " code { (line) } }
+                }
+            }
+        }
+    }
+}
+
+/// The editor. `fields`: those of the form that was sent, with its result.
 pub(in crate::ui) fn run(fields: &[(String, String)]) -> View {
     let field = |name: &str| {
         let found = fields.iter().find(|(key, _)| key == name);
@@ -41,11 +133,24 @@ pub(in crate::ui) fn run(fields: &[(String, String)]) -> View {
     let content = html! {
         p.crumb { a href="/ui/jobs" { "Jobs" } }
         h1 { "Run a job" }
-        @if let Some(error) = field("error") { pre.warning role="alert" { (error) } }
+        div.tabs {
+            span.soft { "Start from:" }
+            @for (name, _) in TEMPLATES { a href={ (RUN) "?template=" (name) } { (name) } }
+        }
         @if let Some(plan) = &plan { (planned(plan)) }
-        form.run method="post" action=(RUN) {
+        form.run method="post" action=(RUN) data-own {
+            p hidden { input #file type="file" aria-label="Load a job file"; }
             label for="job" { "Job file" }
             textarea #job name="text" rows="24" spellcheck="false" required { (job) }
+            div #mistakes {
+                @if let Some(error) = field("error").filter(|error| !error.is_empty()) { (mistakes(error, job)) }
+            }
+            @let variables = field("variables").unwrap_or_default();
+            details open[!variables.is_empty()] {
+                summary { "Values of variables" }
+                textarea name="variables" rows="4" spellcheck="false" aria-label="Values of variables" { (variables) }
+            }
+            input type="hidden" name="namespace" value=[field("namespace")];
             @if let Some(index) = index {
                 input type="hidden" name="index" value=(index);
             }
@@ -53,6 +158,7 @@ pub(in crate::ui) fn run(fields: &[(String, String)]) -> View {
             " "
             @if plan.is_some() { button.main name="action" value="run" { "Run" } }
         }
+        script type="module" src="/ui/editor.js" {}
         p.soft {
             "Plan shows what would happen, and changes nothing. The same commands: "
             code { "tumen job plan FILE" } ", " code { "tumen job run FILE" }

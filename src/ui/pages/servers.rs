@@ -1,12 +1,18 @@
 //! The page of the servers: leader, Raft cluster, and members of the gossip.
 
+use std::time::Duration;
+
 use maud::{Markup, html};
 
 use super::format::{badge, client_link, facts};
-use super::{Column, PageError, Source, Table, View, body, text};
+use super::{Action, Column, PageError, Source, Table, View, actions, body, number, text};
+use crate::env::timeout;
 use crate::model::{Member, MemberStatus, Members, NodeId};
-use crate::rpc::api::RaftView;
-use crate::rpc::{ApiError, Read};
+use crate::rpc::api::{RaftView, ServerHealth};
+use crate::rpc::{ApiError, Body, Read};
+
+/// Only the leader knows the health of servers, and the page must not wait for one.
+const HEALTH_MAX: Duration = Duration::from_secs(1);
 
 /// `/ui/servers`
 pub(in crate::ui) async fn servers(source: &Source) -> Result<View, PageError> {
@@ -14,10 +20,20 @@ pub(in crate::ui) async fn servers(source: &Source) -> Result<View, PageError> {
         Ok(reply) => Ok(body!(reply, Raft)),
         Err(error) => Err(error),
     };
+    let health = timeout(
+        &*source.ui.env.clock,
+        HEALTH_MAX,
+        source.read(Read::ClusterHealth),
+    )
+    .await;
+    let health = match health.map(|reply| reply.map(|reply| reply.body)) {
+        Ok(Ok(Body::ClusterHealth(health))) => health.servers,
+        _ => Vec::new(),
+    };
     let members = source.members();
     Ok(View::new("servers", "Servers")
         .part("head", head(raft.as_ref().ok(), &members))
-        .part("raft", raft_table(raft, &members))
+        .part("raft", raft_table(raft, &members, &health))
         .part("members", member_table(&members)))
 }
 
@@ -44,13 +60,20 @@ fn head(raft: Option<&RaftView>, members: &Members) -> Markup {
     }
 }
 
-fn raft_table(raft: Result<RaftView, ApiError>, members: &Members) -> Markup {
-    const COLUMNS: [Column; 5] = [
+fn raft_table(
+    raft: Result<RaftView, ApiError>,
+    members: &Members,
+    health: &[ServerHealth],
+) -> Markup {
+    const COLUMNS: [Column; 8] = [
         text("Name"),
         text("Role"),
         text("Gossip"),
+        text("Health"),
+        number("Entries behind"),
         text("Address"),
         text("Id"),
+        text("Actions"),
     ];
     let raft = match raft {
         Ok(raft) => raft,
@@ -62,7 +85,21 @@ fn raft_table(raft: Result<RaftView, ApiError>, members: &Members) -> Markup {
         }
     };
     let mut table = Table::new(&COLUMNS, "No servers yet.");
+    let newest = health
+        .iter()
+        .map(|one| one.last_index)
+        .max()
+        .unwrap_or_default();
     for s in &raft.servers {
+        let own = health.iter().find(|one| one.id == s.id);
+        let lead = (s.voter && !s.leader).then(|| {
+            Action::put(
+                "Make leader",
+                format!("/v1/operator/raft/transfer-leadership?id={}", s.id),
+                serde_json::json!({}),
+                format!("tumen operator raft transfer-leadership -peer-id={}", s.id),
+            )
+        });
         let seen = members.get(&s.id).map_or("not seen", |m| m.status.as_str());
         let role = html! {
             @if s.leader { (badge("leader")) " " }
@@ -72,8 +109,14 @@ fn raft_table(raft: Result<RaftView, ApiError>, members: &Members) -> Markup {
             html! { (s.name) },
             role,
             badge(seen),
+            badge(own.map_or(
+                "unknown",
+                |own| if own.healthy { "healthy" } else { "unhealthy" },
+            )),
+            html! { @if let Some(own) = own { (newest - own.last_index) } @else { "–" } },
             html! { code { (s.addr) } },
             html! { code { (s.id) } },
+            actions("/ui/servers", lead.as_slice()),
         ];
         table.row(format!("raft-{}", s.id), "", cells);
     }

@@ -59,10 +59,7 @@ pub(in crate::ui) async fn service(
     name: &str,
     request: &PageRequest,
 ) -> Result<View, PageError> {
-    let namespace = match request.text("namespace") {
-        "" => Namespace::default(),
-        named => named.into(),
-    };
+    let namespace = super::namespace_of(request);
     // Its middlewares may be in the tags of other services.
     let reply = source
         .read(Read::Services {

@@ -1,12 +1,14 @@
-//! The page of the variables. It never shows their items.
+//! The pages of variables. Their values are in a page only after the viewer has asked for them.
 
 use maud::html;
+use serde_json::json;
 
-use super::format::ago;
+use super::format::{ago, encoded};
 use super::{
-    Column, PageError, PageRequest, Source, Table, View, body, filter, is_chosen, paged, passes,
-    text,
+    Action, Column, PageError, PageRequest, Source, Table, View, actions, body, filter, is_chosen,
+    namespace_of, paged, passes, text,
 };
+use crate::model::VariableMeta;
 use crate::rpc::Read;
 
 /// `/ui/variables`
@@ -27,6 +29,10 @@ pub(in crate::ui) async fn variables(
     };
     let reply = source.read(read).await?;
     let mut all = body!(reply, Variables);
+    let namespace = encoded(namespace_of(request).as_str());
+    let target = format!("/v1/var/{{name}}?cas=0&namespace={namespace}");
+    let command = format!("tumen var put -namespace={namespace} PATH KEY=VALUE");
+    let create = with_item(Action::put("Create", target, json!({}), command).field("name", "path"));
     let head = html! {
         h1 { "Variables " span.count { (all.len()) } }
         (filter("/ui/variables", request, &[], all.iter().map(|v| &v.namespace)))
@@ -37,7 +43,7 @@ pub(in crate::ui) async fn variables(
     let mut table = Table::new(&COLUMNS, "No variables.");
     for v in &paged.rows {
         let cells = vec![
-            html! { code { (v.path) } },
+            html! { a href=(address(v)) { code { (v.path) } } },
             html! { (v.namespace) },
             ago(now, v.create_time),
             ago(now, v.modify_time),
@@ -47,5 +53,74 @@ pub(in crate::ui) async fn variables(
     }
     Ok(View::new("variables", "Variables")
         .part("head", head)
+        .part("actions", actions("/ui/variables", &[create]))
         .part("variables", html! { (table.render()) (paged.links) }))
+}
+
+fn address(meta: &VariableMeta) -> String {
+    format!(
+        "/ui/variables/{}?namespace={}",
+        encoded(&meta.path),
+        encoded(meta.namespace.as_str())
+    )
+}
+
+fn with_item(action: Action) -> Action {
+    action.field("key", "key").field("/Items/{key}", "value")
+}
+
+/// `/ui/variables/<path>`
+pub(in crate::ui) async fn variable(
+    source: &Source,
+    path: &str,
+    request: &PageRequest,
+) -> Result<View, PageError> {
+    const COLUMNS: [Column; 2] = [text("Key"), text("Value")];
+    let read = Read::Variable {
+        namespace: namespace_of(request),
+        path: path.to_string(),
+    };
+    let Some(variable) = body!(source.read(read).await?, Variable) else {
+        return Err(PageError::NotFound(format!(
+            "There is no variable `{path}`."
+        )));
+    };
+    let (meta, is_shown) = (&variable.meta, request.text("show") == "true");
+    let mut table = Table::new(&COLUMNS, "No items.");
+    for (key, value) in &variable.items.0 {
+        let value =
+            html! { @if is_shown { pre.value { (value) } } @else { span.soft { "hidden" } } };
+        table.row("", "", vec![html! { code { (key) } }, value]);
+    }
+    let namespace = encoded(meta.namespace.as_str());
+    let target = format!(
+        "/v1/var/{}?namespace={namespace}&cas={}",
+        encoded(path),
+        meta.modify_index
+    );
+    let command = |verb| format!("tumen var {verb} -namespace={namespace} {path}");
+    let delete = Action::put("Delete", target.clone(), json!({}), command("purge"))
+        .delete()
+        .ends(format!("This deletes {path} with all its items."));
+    let shown = format!("{}&show=true", address(meta));
+    // Its form has all values, since a write replaces all items.
+    let set = is_shown.then(|| {
+        with_item(Action::put(
+            "Set an item",
+            target,
+            json!({"Items": variable.items.0}),
+            command("put") + " KEY=VALUE…",
+        ))
+    });
+    let content = html! {
+        p.crumb { a href="/ui/variables" { "Variables" } " / " (meta.namespace) }
+        h1 {
+            (path) " "
+            @if is_shown { a.button href=(address(meta)) { "Hide values" } }
+            @else { a.button href=(shown) { "Show and edit values" } }
+        }
+        div.actions { (actions(&shown, set.as_slice())) (actions("/ui/variables", &[delete])) }
+        (table.render())
+    };
+    Ok(View::new("variables", path).part("variable", content))
 }
