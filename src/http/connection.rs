@@ -19,6 +19,7 @@ use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tower_http::compression::Compression;
+use tower_http::compression::predicate::{Predicate, SizeAbove};
 
 use crate::env::{Conn, timeout};
 use crate::model::error_chain;
@@ -121,7 +122,8 @@ fn service(
     };
     let compressed = Compression::new(respond.into_service())
         .gzip(true)
-        .compress_when(is_not_stream);
+        // Nomad's Go client recognises an empty response only by its length.
+        .compress_when(SizeAbove::new(1).and(is_not_stream));
     let compressed = TowerToHyperService::new(compressed);
     let state = state.clone();
     service_fn(move |request: Request<Incoming>| {

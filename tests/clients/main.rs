@@ -76,6 +76,8 @@ fn python_nomad_works() {
     };
     let agent = Agent::with_access_control();
     let token = agent.ok(&["acl", "token", "self", "-t={{.SecretID}}"]);
-    python.arg("main.py").env("NOMAD_TOKEN", token.trim());
+    python
+        .args(["-B", "main.py"])
+        .env("NOMAD_TOKEN", token.trim());
     check(&mut python, &agent);
 }

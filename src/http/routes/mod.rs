@@ -200,7 +200,9 @@ fn preflight() -> Response {
 /// Rejects requests for another region.
 fn check_region(ctx: &Ctx) -> Result<(), HttpError> {
     let region = ctx.params.text("region");
-    if region.is_empty() || region == ctx.app.agent.info().region {
+    // Unless it is given a region, Nomad's Go client sends this one with requests for logs and files.
+    let is_default = region == "global" && ctx.path.starts_with("/v1/client/");
+    if region.is_empty() || is_default || region == ctx.app.agent.info().region {
         Ok(())
     } else {
         Err(HttpError::failed("No path to region"))

@@ -20,10 +20,10 @@ func agent(c *api.Client) {
 	equal(value(own.Servers()), []string{leader})
 	holds(value(own.Health()).Server.Ok, "the server is healthy")
 	ok(own.ForceLeave("nobody"))
-	ok(own.Reload(nil, nil))
 	stop := make(chan struct{})
 	defer close(stop)
 	frames, errors := own.Monitor(stop, &api.QueryOptions{Params: map[string]string{"server_id": "leader"}})
+	ok(own.Reload(nil, nil)) // which is logged
 	select {
 	case frame := <-frames:
 		equal(frame.FileEvent, "log")

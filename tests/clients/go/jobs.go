@@ -66,14 +66,22 @@ func allocations(c *api.Client) {
 	equal(out.String(), "a good day\n")
 	ok(all.Signal(alloc, nil, "web", "SIGCONT"))
 	restarted := func(count uint64) {
-		eventually("it has restarted", func() bool { return running(c).TaskStates["web"].Restarts == count })
+		eventually("it has restarted", func() bool {
+			task := running(c).TaskStates["web"]
+			return task.Restarts == count && task.State == "running"
+		})
 	}
 	ok(all.Restart(alloc, "web", nil))
 	restarted(1)
 	ok(all.RestartAllTasks(alloc, nil))
 	restarted(2)
 	holds(value(all.Stop(alloc, nil)).EvalID != "", "there is an evaluation")
-	eventually("it is collected", func() bool { return all.GC(alloc, nil) == nil })
+	eventually("it is collected", func() bool {
+		// This method always fails: it expects JSON, and the response is empty, as Nomad's is.
+		_ = all.GC(alloc, nil)
+		_, _, err := c.AllocFS().List(alloc, "/", nil)
+		return err != nil
+	})
 }
 
 func files(c *api.Client) {

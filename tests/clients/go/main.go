@@ -9,6 +9,8 @@ package main
 import (
 	"fmt"
 	"os"
+	"runtime/debug"
+	"time"
 
 	"github.com/hashicorp/nomad/api"
 )
@@ -80,6 +82,8 @@ func attempt(subject subject, client *api.Client) (err error) {
 			panic(found)
 		}
 	}()
+	debug.SetTraceback("all")
+	defer time.AfterFunc(90*time.Second, func() { panic(subject.name + " does not end") }).Stop()
 	subject.run(client)
 	return nil
 }

@@ -8,29 +8,14 @@ import os
 import sys
 import traceback
 
-import nomad
 from nomad.api import exceptions
+
+import cluster
+import jobs
+from check import client, equal, refused
 
 READER = 'namespace "default" {\n  policy = "read"\n}\n'
 NOWHERE = "00000000-0000-0000-0000-000000000000"
-
-
-def client(token):
-    return nomad.Nomad(address=os.environ["NOMAD_ADDR"], token=token, timeout=60)
-
-
-def refused(kind, call, *args, **options):
-    """The text with which a call fails, as this kind of exception."""
-    try:
-        result = call(*args, **options)
-    except exceptions.BaseNomadException as error:
-        assert type(error) is kind, f"{type(error)}: {error}"
-        return error.nomad_resp.text
-    raise AssertionError(f"this must be refused, but it returned {result}")
-
-
-def equal(got, want):
-    assert got == want, f"got {got!r}, want {want!r}"
 
 
 def tokens(api):
@@ -107,7 +92,7 @@ def variables(api):
     assert api.namespace.delete_namespace("py").ok
 
 
-SUBJECTS = [policies, tokens, namespaces, variables]
+SUBJECTS = [policies, tokens, namespaces, variables, *jobs.SUBJECTS, *cluster.SUBJECTS]
 
 
 def main():
