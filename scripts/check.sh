@@ -53,8 +53,10 @@ step 'tests'
 # Most of the time goes to tests that wait for processes.
 RUST_TEST_THREADS=$(($(nproc) * 2)) run_tests --workspace --profile "$profile" --features bugs
 
-step 'simulated clusters'
-target/sim/tumen-sim --from 1000 --seeds 20
+# Beside the next steps, which wait most of the time.
+nice -n 19 target/sim/tumen-sim --from 1000 --seeds 20 &
+simulator=$!
+trap 'kill "$simulator" 2>/dev/null || true' EXIT
 
 step 'overloaded clients'
 target/sim/tumen testnet run testnet/scenarios/overload.hcl
@@ -64,5 +66,9 @@ tests/workshop.sh target/sim/tumen
 
 step 'one server and three clients'
 tests/cluster.sh target/sim/tumen
+
+step 'simulated clusters'
+wait "$simulator"
+trap - EXIT
 
 step 'done'
