@@ -15,7 +15,7 @@ use super::destructive_update::is_destructive;
 use super::draining::Draining;
 use super::feasibility;
 use super::ids::Ids;
-use super::reconcile::Context;
+use super::reconcile::{Context, is_of_version};
 use crate::model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, DeploymentGroup, DeploymentStatus,
     NodeStatus, TaskGroup, Timestamp,
@@ -176,7 +176,7 @@ impl GroupReconciler<'_> {
     /// itself with canaries.
     fn awaits_promotion(&self, sets: &AllocSets) -> bool {
         let has_canaries = self.group.update.is_some_and(|update| update.canary > 0);
-        let promoted = self.deployment.as_ref().is_none_or(|group| group.promoted);
+        let promoted = self.deployment.is_none() || self.promoted().is_some();
         let job = self.context.job;
         let mut kept = sets.keep.iter().filter(|alloc| !self.is_canary(alloc));
         has_canaries
@@ -220,10 +220,22 @@ impl GroupReconciler<'_> {
         self.changes.draining = draining.running().map(|a| a.id).collect();
     }
 
+    /// The group's state in the deployment of this version, if it is promoted. With as many canaries as
+    /// instances, that deployment may have succeeded before the promotion is evaluated.
+    fn promoted(&self) -> Option<&DeploymentGroup> {
+        let succeeded = self.context.old_deployment.as_ref().filter(|old| {
+            old.status == DeploymentStatus::Successful && is_of_version(old, self.context.job)
+        });
+        let deployment = self.context.deployment.as_ref().or(succeeded)?;
+        deployment
+            .groups
+            .get(&self.group.name)
+            .filter(|group| group.promoted)
+    }
+
     /// The names of promoted canaries. Older allocations with these names are stopped first.
     fn promoted_names(&self, sets: &AllocSets) -> BTreeMap<String, AllocId> {
-        let current = self.context.deployment_group(&self.group.name);
-        let Some(promoted) = current.filter(|g| g.promoted) else {
+        let Some(promoted) = self.promoted() else {
             return BTreeMap::new();
         };
         sets.keep

@@ -40,6 +40,26 @@ fn canaries_wait_for_promotion_and_then_replace() {
     );
 }
 
+#[test]
+fn a_promotion_counts_when_the_deployment_has_succeeded_first() {
+    let mut spec = service(2);
+    spec.groups[0].update.as_mut().unwrap().canary = 2;
+    let (mut world, key) = running(2, spec.clone());
+    world.register(changed(spec, "two"));
+    world.settle(&key, EvalTrigger::JobRegister);
+    world.clients();
+    let deployment = Arc::make_mut(world.deployments.last_mut().unwrap());
+    deployment.groups.get_mut("app").unwrap().promoted = true;
+    deployment.status = crate::model::DeploymentStatus::Successful;
+    let outcome = world.settle(&key, EvalTrigger::DeploymentWatcher);
+    assert!(outcome.plan.deployment.is_none());
+    world.clients();
+    assert_eq!(
+        world.show(),
+        "web.app[0] v1 running canary\nweb.app[1] v1 running canary"
+    );
+}
+
 /// The lower `count` of the new version applies once that is promoted.
 #[test]
 fn old_allocations_stay_until_the_canary_is_promoted() {

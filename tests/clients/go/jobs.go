@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/nomad/api"
@@ -136,7 +138,12 @@ func deployments(c *api.Client) {
 	update("2")
 	read(all.PromoteGroups(healthy(c), []string{"web"}, nil))
 	ends(running(c).DeploymentID, "successful")
-	equal(len(read(c.Jobs().Deployments("web", false, nil))), 3)
+	var ended []string
+	for _, one := range read(c.Jobs().Deployments("web", false, nil)) {
+		ended = append(ended, fmt.Sprint(one.JobVersion, " ", one.Status))
+	}
+	slices.Sort(ended)
+	equal(ended, []string{"0 failed", "1 successful", "2 successful"})
 }
 
 func versions(c *api.Client) {
