@@ -73,6 +73,7 @@ fn body(method: &str, path: &str) -> Value {
     ]});
     let last = path.rsplit('/').next().unwrap_or_default();
     match (method, last) {
+        ("DELETE", "evaluations") => json!({"Filter": "JobID == \"none\""}),
         ("GET" | "DELETE", _) => Value::Null,
         (_, "jobs" | "job" | "plan") => json!({"Job": job}),
         _ if path == "/v1/job/<job>" => json!({"Job": job}),

@@ -14,7 +14,7 @@ use crate::http::dto::job::job as job_json;
 use crate::http::error::HttpError;
 use crate::http::page::{Key, Listing};
 use crate::http::respond::Meta;
-use crate::model::{Allocation, Deployment, Job, JobKey};
+use crate::model::{Allocation, Capability, Deployment, Job, JobKey, Purpose};
 use crate::rpc::Read;
 
 #[derive(Default, Deserialize)]
@@ -56,12 +56,17 @@ pub(super) async fn statuses(ctx: &Ctx) -> Result<Response, HttpError> {
         },
         Read::Deployments { namespace },
     ];
+    let purpose = || Some(Purpose::Use(Capability::ReadJob));
     if ctx.params.get("index").is_some() {
-        select_all(reads.clone().map(|read| Box::pin(ctx.read(read))))
-            .await
-            .0?;
+        select_all(
+            reads
+                .clone()
+                .map(|read| Box::pin(ctx.read_to(purpose(), read))),
+        )
+        .await
+        .0?;
     }
-    let [jobs, allocs, deployments] = reads.map(|read| ctx.read_now(read));
+    let [jobs, allocs, deployments] = reads.map(|read| ctx.read_now_to(purpose(), read));
     let (jobs, allocs, deployments) = tokio::try_join!(jobs, allocs, deployments)?;
     let meta = Meta {
         index: jobs.index.max(allocs.index).max(deployments.index),
