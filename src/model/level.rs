@@ -79,8 +79,8 @@ impl Level {
     pub const SCALING_EVENTS: Self = Self(3);
     /// Allocations have the addresses of their own network.
     pub const NETWORK_STATUS: Self = Self(4);
-    /// The newest level that this program knows: groups can be in CNI networks.
-    pub const NEWEST: Self = Self(4);
+    /// The newest level that this program knows.
+    pub const NEWEST: Self = Self(5);
 
     /// The level with this number, if this program knows it.
     pub fn new(number: u16) -> Result<Self, UnknownLevel> {
