@@ -11,6 +11,7 @@
 //! - [`scheduler`]: computes a plan from a cluster view and an evaluation. No I/O.
 //! - [`rpc`]: frames, connections and the traits through which layers call each other.
 //! - [`gossip`]: cluster membership and failure detection (SWIM).
+//! - [`federation`]: finds and reaches the servers of other regions.
 //! - [`consensus`]: the replicated log (Raft).
 //! - [`server`]: the leader tasks and the operations of the API.
 //! - [`client`]: runs allocations on this node.
@@ -35,6 +36,7 @@ pub mod cli;
 pub mod client;
 pub mod consensus;
 pub mod env;
+pub mod federation;
 pub mod gossip;
 pub mod gotemplate;
 pub mod http;

@@ -286,6 +286,7 @@ fn current(level: Level) -> Types {
     crate::agent::postcard_types::trace(&mut tracer);
     crate::client::postcard_types::trace(&mut tracer);
     crate::consensus::postcard_types::trace(&mut tracer);
+    crate::federation::postcard_types::trace(&mut tracer);
     crate::rpc::postcard_types::trace(&mut tracer);
     crate::state::postcard_types::trace(&mut tracer);
     tracer.types

@@ -40,6 +40,11 @@ const LAYERS: &[(&str, &[&str], &str)] = &[
     ),
     ("gossip", &["model", "env"], "membership is not consensus"),
     (
+        "federation",
+        &["model", "env", "rpc"],
+        "it carries requests between regions, and decides nothing about them",
+    ),
+    (
         "consensus",
         &["model", "env", "rpc", "state"],
         "the list of members is passed as a watch, not read from gossip",
@@ -54,6 +59,7 @@ const LAYERS: &[(&str, &[&str], &str)] = &[
             "scheduler",
             "rpc",
             "gossip",
+            "federation",
             "consensus",
         ],
         "a server does not parse job files",
@@ -65,7 +71,14 @@ const LAYERS: &[(&str, &[&str], &str)] = &[
     ),
     (
         "http",
-        &["model", "env", "auth::policy", "jobspec", "rpc"],
+        &[
+            "model",
+            "env",
+            "auth::policy",
+            "jobspec",
+            "rpc",
+            "federation",
+        ],
         "routes access neither the store nor Raft",
     ),
     (
@@ -83,6 +96,7 @@ const LAYERS: &[(&str, &[&str], &str)] = &[
             "scheduler",
             "rpc",
             "gossip",
+            "federation",
             "consensus",
             "server",
             "client",
@@ -102,6 +116,7 @@ const LAYERS: &[(&str, &[&str], &str)] = &[
             "scheduler",
             "rpc",
             "gossip",
+            "federation",
             "consensus",
             "server",
             "client",

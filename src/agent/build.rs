@@ -11,8 +11,9 @@ use crate::client::driver::Drivers;
 use crate::client::{self, Client, Identity};
 use crate::consensus::{self, Consensus};
 use crate::env::{Env, Listener, Store};
+use crate::federation::{self, Federation};
 use crate::gossip::{self, Gossip, PlainGossip};
-use crate::http::{self, App, Audit};
+use crate::http::{self, App, Audit, OtherRegions};
 use crate::model::node::{DrainSpec, GossipTransport};
 use crate::model::operation::NodeCredentials;
 use crate::model::{Caller, MemberRecord, NodeId, ServerRole};
@@ -143,8 +144,8 @@ impl Agent {
         let record = builder.member_record(replica.as_ref(), identity);
         let gossip = builder.start_gossip(serf, record.clone())?;
         let members = gossip.0.members();
+        let peers = builder.start_discovery(&gossip.0, record).await?;
         let server = replica.map(|r| r.serve(&builder.env, members, &builder.process));
-        let peers = builder.start_discovery(&gossip.0, &record);
         let api = builder.api(server.as_ref(), &peers);
         let node_api = as_node(&api, identity);
         let (sockets, opened) = task_sockets();
@@ -159,7 +160,9 @@ impl Agent {
         });
         let ingress = ingress::start(own, &node_api, process).await?;
         let issuer = builder.issuer(server.as_ref());
-        let services = rpc_services(server.as_ref(), client.as_ref(), &local, &api);
+        let (tunnels, from_regions) = federation::tunnel_listener(builder.addrs.rpc);
+        let regions = (&peers.federation, tunnels);
+        let services = rpc_services(server.as_ref(), client.as_ref(), &local, &api, regions);
         let rpc = builder.serve_rpc(rpc, services, issuer.as_ref());
         let renewal = builder.renewal(issuer, server.as_ref(), &peers, &api);
         let own_api = match &server {
@@ -167,8 +170,8 @@ impl Agent {
             None => node_api.clone(),
         };
         let apis = (&api, own_api);
-        let listeners = (http, opened);
-        let http = builder.serve_http(listeners, apis, &local, client.as_ref(), renewal);
+        let app = builder.http_app(apis, &local, client.as_ref(), &peers.federation);
+        let http = builder.serve_http((http, opened, from_regions), app, renewal);
         let joiner = peers.joiner;
         let start_join = builder.config.join.once;
         let mut agent = Self {
@@ -298,12 +301,20 @@ struct Peers {
     discovery: Subsystem,
     cache: MemberCache,
     joiner: Joiner,
+    federation: Federation,
     /// The rpc addresses of the servers.
     servers: watch::Receiver<Vec<SocketAddr>>,
     gossip_transport: watch::Receiver<GossipTransport>,
     /// Cancelled after one attempt to join each address.
     join_attempted: CancellationToken,
 }
+
+/// Where HTTP requests arrive: at the http port, from tasks, and from other regions.
+type HttpListeners = (
+    Box<dyn Listener>,
+    mpsc::Receiver<TaskSocket>,
+    Box<dyn Listener>,
+);
 
 impl Builder {
     async fn prepare(config: Config, env: Env, bound: Addrs) -> Result<Self, BuildError> {
@@ -396,11 +407,18 @@ impl Builder {
         Ok((gossip, Subsystem::new("gossip", token, task)))
     }
 
-    fn start_discovery(&self, gossip: &Gossip, record: &MemberRecord) -> Peers {
-        let (env, region) = (self.env.clone(), self.config.region.clone());
-        let joiner = Joiner::new(env.clone(), gossip.clone(), self.pool.clone(), region);
-        let cache = MemberCache::new(self.store.clone());
+    async fn start_discovery(
+        &self,
+        gossip: &Gossip,
+        record: MemberRecord,
+    ) -> Result<Peers, BuildError> {
+        let (env, pool, store) = (self.env.clone(), self.pool.clone(), self.store.clone());
         let (servers, servers_seen) = watch::channel(Vec::new());
+        let saved = federation::load_saved(&*store).await?;
+        let peers = (gossip.members(), servers_seen.clone());
+        let federation = Federation::new(env.clone(), pool.clone(), record.clone(), peers, saved);
+        let joiner = Joiner::new(env.clone(), gossip.clone(), pool, federation.clone());
+        let cache = MemberCache::new(store.clone());
         let (gossip_transport, gossip_transport_seen) = watch::channel(GossipTransport::default());
         let join_attempted = CancellationToken::new();
         let discovery = PeerDiscovery {
@@ -418,15 +436,20 @@ impl Builder {
             join_attempted: join_attempted.clone(),
         };
         let token = self.process.child_token();
-        let run = discovery.run(token.clone());
-        Peers {
+        let (stop, regions) = (token.clone(), federation.clone());
+        let run = async move {
+            let regions = stop.run_until_cancelled(regions.run(&*store));
+            tokio::join!(discovery.run(stop.clone()), regions);
+        };
+        Ok(Peers {
+            federation,
             discovery: Subsystem::start("discovery", token, &self.process, run),
             cache,
             joiner,
             servers: servers_seen,
             gossip_transport: gossip_transport_seen,
             join_attempted,
-        }
+        })
     }
 
     /// The cluster's API, through the local server if there is one, else through a remote one.
@@ -483,6 +506,7 @@ impl Builder {
             data_dir: self.dirs.root.clone(),
             gossip: gossip.clone(),
             joiner: peers.joiner.clone(),
+            federation: peers.federation.clone(),
             pool: self.pool.clone(),
             keys: self.keys.clone(),
             secure: self.tls.rpc.clone().filter(|_| self.config.secure),
@@ -542,14 +566,13 @@ impl Builder {
         runtime.enter(|| Subsystem::start("rpc", token, &self.process, serve))
     }
 
-    fn serve_http(
+    fn http_app(
         &self,
-        (listener, task_sockets): (Box<dyn Listener>, mpsc::Receiver<TaskSocket>),
         (api, own_api): (&Arc<dyn Api>, Arc<dyn Api>),
         local: &Arc<dyn AgentApi>,
         client: Option<&Client>,
-        renewal: Option<Renewal>,
-    ) -> Subsystem {
+        federation: &Federation,
+    ) -> App {
         let own = client.map(|c| (c.node_id(), Arc::new(c.clone()) as Arc<dyn NodeApi>));
         let nodes = RemoteNodes::new(self.pool.clone(), own, self.rpc_token.clone());
         let nodes = Arc::new(nodes);
@@ -559,7 +582,7 @@ impl Builder {
             nodes: nodes.clone(),
             env: self.env.clone(),
         };
-        let app = App {
+        App {
             api: api.clone(),
             own_api,
             agent: local.clone(),
@@ -568,11 +591,21 @@ impl Builder {
             pages: self.config.ui_enabled.then(|| crate::ui::pages(ui)),
             limits: self.config.limits,
             audit: self.audit.clone(),
-        };
+            regions: Some(OtherRegions::new(federation.clone())),
+        }
+    }
+
+    fn serve_http(
+        &self,
+        (listener, task_sockets, tunnels): HttpListeners,
+        app: App,
+        renewal: Option<Renewal>,
+    ) -> Subsystem {
         let token = self.process.child_token();
         let push = self.config.metrics_push.clone();
         let push = http::push_metrics(app.clone(), push, token.clone());
         let tasks = http::serve_tasks(task_sockets, app.clone(), token.clone());
+        let regions = http::serve_regions(tunnels, app.clone(), token.clone());
         let serve = http::serve(self.tls.http_listener(listener), app, token.clone());
         let expiry = self.tls.clone().warn_of_expiry(token.clone());
         let stop = token.clone();
@@ -582,7 +615,7 @@ impl Builder {
             }
         };
         let run = async move {
-            tokio::join!(serve, tasks, push, expiry, renew);
+            tokio::join!(serve, tasks, regions, push, expiry, renew);
         };
         Subsystem::start("http", token, &self.process, run)
     }

@@ -1,10 +1,11 @@
-//! Joins the cluster through the address of any member.
+//! Joins the cluster through the address of any member, or another region through one of its servers.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::env::Env;
-use crate::gossip::{Gossip, PushPullError};
+use crate::federation::Federation;
+use crate::gossip::{Gossip, JoinRefusal, PushPullError};
 use crate::model::{MemberRecord, MemberStatus};
 use crate::rpc::{self, CallError, Pool};
 
@@ -38,6 +39,8 @@ pub enum JoinError {
     },
     #[error("the agent at {at} knows no live server")]
     NoServer { at: SocketAddr },
+    #[error("could not join the region of {at}: {reason}")]
+    Region { at: SocketAddr, reason: String },
     /// The rpc port responds, so requests to the servers work although gossip does not.
     #[error("the serf ports do not respond: {source}")]
     NoGossip {
@@ -56,6 +59,7 @@ impl JoinError {
             Self::Resolve { .. }
             | Self::NoAddress { .. }
             | Self::NoServer { .. }
+            | Self::Region { .. }
             | Self::NoGossip { .. } => return false,
         };
         matches!(source, PushPullError::OwnAddress)
@@ -73,33 +77,40 @@ impl JoinError {
     }
 }
 
+/// What an address has led to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Joined {
+    OwnRegion,
+    OtherRegion,
+}
+
 /// Joins the cluster. Cloning shares it.
 #[derive(Clone)]
 pub struct Joiner {
     env: Env,
     gossip: Gossip,
     pool: Pool,
-    region: String,
+    federation: Federation,
 }
 
 impl Joiner {
-    pub fn new(env: Env, gossip: Gossip, pool: Pool, region: String) -> Self {
+    pub fn new(env: Env, gossip: Gossip, pool: Pool, federation: Federation) -> Self {
         Self {
             env,
             gossip,
             pool,
-            region,
+            federation,
         }
     }
 
     /// Joins the member at `host`, `host:serf-port` or `host:rpc-port`.
-    pub async fn join(&self, addr: &str) -> Result<(), JoinError> {
+    pub async fn join(&self, addr: &str) -> Result<Joined, JoinError> {
         let mut last = JoinError::NoAddress {
             addr: addr.to_owned(),
         };
         for at in self.resolve(addr).await? {
             match self.join_at(at).await {
-                Ok(()) => return Ok(()),
+                Ok(joined) => return Ok(joined),
                 Err(error) => last = error,
             }
         }
@@ -120,21 +131,25 @@ impl Joiner {
 
     /// Joins through the member with this serf port, or through a server that the agent with this
     /// rpc port knows.
-    pub async fn join_at(&self, at: SocketAddr) -> Result<(), JoinError> {
+    pub async fn join_at(&self, at: SocketAddr) -> Result<Joined, JoinError> {
         let serf = match self.gossip.join_one(at).await {
-            Ok(()) => return Ok(()),
-            Err(
-                source @ (PushPullError::Refused(_)
-                | PushPullError::Keys
-                | PushPullError::OwnAddress),
-            ) => {
+            Ok(()) => return Ok(Joined::OwnRegion),
+            Err(PushPullError::Refused(refusal)) => return self.refused(at, refusal).await,
+            Err(source @ (PushPullError::Keys | PushPullError::OwnAddress)) => {
                 return Err(JoinError::Exchange { at, source });
             }
             Err(error) => error,
         };
         let members = match rpc::members_at(&self.pool, at, REQUEST_TIMEOUT).await {
             Ok(members) => members,
-            Err(rpc) => return Err(JoinError::NoMember { at, serf, rpc }),
+            Err(rpc) => {
+                // With TLS, the servers of other regions refuse that request.
+                let federates = self.federation.is_server() && !rpc.connection_refused();
+                if federates && self.federation.join(at).await.is_ok() {
+                    return Ok(Joined::OtherRegion);
+                }
+                return Err(JoinError::NoMember { at, serf, rpc });
+            }
         };
         let servers: Vec<_> = members
             .into_iter()
@@ -144,8 +159,11 @@ impl Joiner {
         let mut last = JoinError::NoServer { at };
         for record in &servers {
             last = match self.gossip.join_one(record.serf_addr).await {
-                Ok(()) => return Ok(()),
-                Err(source @ (PushPullError::Refused(_) | PushPullError::OwnAddress)) => {
+                Ok(()) => return Ok(Joined::OwnRegion),
+                Err(PushPullError::Refused(refusal)) => {
+                    return self.refused(record.serf_addr, refusal).await;
+                }
+                Err(source @ PushPullError::OwnAddress) => {
                     let at = record.serf_addr;
                     return Err(JoinError::Exchange { at, source });
                 }
@@ -158,8 +176,34 @@ impl Joiner {
         Err(last)
     }
 
+    /// The agent with the serf address `at` has refused this one as a member. If both are servers of
+    /// different regions, their regions join.
+    async fn refused(
+        &self,
+        at: SocketAddr,
+        refusal: Box<JoinRefusal>,
+    ) -> Result<Joined, JoinError> {
+        let federates = self.federation.is_server() && matches!(*refusal, JoinRefusal::Region(..));
+        let source = PushPullError::Refused(refusal);
+        if !federates {
+            return Err(JoinError::Exchange { at, source });
+        }
+        let joined = match self.gossip.identify(at).await {
+            Ok(record) if record.server.is_some() => self.federation.join(record.rpc_addr).await,
+            Ok(_) => return Err(JoinError::Exchange { at, source }),
+            Err(PushPullError::NotMember) => {
+                Err("it runs an older version, which has no regions: upgrade it".to_owned())
+            }
+            Err(error) => Err(error.to_string()),
+        };
+        joined.map_err(|reason| JoinError::Region { at, reason })?;
+        Ok(Joined::OtherRegion)
+    }
+
     fn in_own_region(&self, servers: &[MemberRecord]) -> Vec<SocketAddr> {
-        let own = servers.iter().filter(|r| r.region == self.region);
+        let own = servers
+            .iter()
+            .filter(|r| r.region == self.federation.region());
         own.map(|r| r.rpc_addr).collect()
     }
 }

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use crate::client::Client;
 use crate::consensus::{Consensus, Role};
 use crate::env::{Env, LogRing, Metrics};
+use crate::federation::Federation;
 use crate::gossip::{Gossip, GossipError};
 use crate::model::{Member, MemberStatus, Members};
 use crate::rpc::{
@@ -46,6 +47,7 @@ pub(super) struct Components {
     pub data_dir: PathBuf,
     pub gossip: Gossip,
     pub joiner: Joiner,
+    pub federation: Federation,
     pub pool: Pool,
     pub keys: AgentKeys,
     /// The TLS of a member of a secure cluster.
@@ -234,15 +236,10 @@ impl AgentApi for LocalAgent {
 
     fn stats(&self) -> BTreeMap<String, Section> {
         let leader = self.leader();
-        let regions: std::collections::BTreeSet<_> = self
-            .members
-            .borrow()
-            .values()
-            .map(|m| m.record.region.clone())
-            .collect();
+        let regions = 1 + self.components.federation.other_regions().len();
         let nomad = section([
             ("bootstrap", (self.info.bootstrap_expect == 1).to_string()),
-            ("known_regions", regions.len().max(1).to_string()),
+            ("known_regions", regions.to_string()),
             ("leader", (leader == Some(self.info.rpc_addr)).to_string()),
             (
                 "leader_addr",

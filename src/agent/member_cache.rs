@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::env::Store;
 use crate::env::store::{Batch, StoreError};
+use crate::federation::SAVED_REGIONS_KEY;
 use crate::model::{MemberRecord, MemberStatus, Members, level};
 
 const KEY: &[u8] = b"members";
@@ -40,9 +41,11 @@ impl MemberCache {
         self.store.commit(batch).await
     }
 
+    /// Also forgets the other regions.
     pub(super) async fn clear(&self) -> Result<(), StoreError> {
         let mut batch = Batch::new();
         batch.delete(KEY);
+        batch.delete(SAVED_REGIONS_KEY);
         self.store.commit(batch).await
     }
 }

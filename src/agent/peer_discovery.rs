@@ -21,7 +21,7 @@ use crate::model::node::GossipTransport;
 use crate::model::{MemberRecord, MemberStatus, Members};
 
 use super::config::JoinConfig;
-use super::join::{JoinError, Joiner};
+use super::join::{JoinError, Joined, Joiner};
 use super::member_cache::{MemberCache, members_to_save};
 
 /// The first delay between two attempts. It doubles after each one.
@@ -231,10 +231,11 @@ impl PeerDiscovery {
     /// contain all agents.
     async fn join_configured(&self, addr: &str, attempts: &SearchAttempts) -> bool {
         let error = match self.joiner.join(addr).await {
-            Ok(()) => {
+            Ok(Joined::OwnRegion) => {
                 tracing::info!(target: "agent", addr, "joined");
                 return true;
             }
+            Ok(Joined::OtherRegion) => return true,
             Err(error) if error.is_own() => return true,
             Err(error) => error,
         };
@@ -309,6 +310,7 @@ mod tests {
     use super::*;
     use crate::env::sim::SimWorld;
     use crate::env::{Task, spawn};
+    use crate::federation::Federation;
     use crate::gossip::{self, Gossip, Keyring};
     use crate::rpc::{ClusterToken, Pool};
 
@@ -350,8 +352,11 @@ mod tests {
             let (env, gossip) = (self.env.clone(), self.gossip.clone());
             let process = CancellationToken::new();
             let pool = Pool::new(env.clone(), ClusterToken::default(), process.clone());
+            let peers = (gossip.members(), watch::Sender::default().subscribe());
+            let own = self.record.clone();
+            let federation = Federation::new(env.clone(), pool.clone(), own, peers, Vec::new());
             PeerDiscovery {
-                joiner: Joiner::new(env.clone(), gossip.clone(), pool, "global".to_owned()),
+                joiner: Joiner::new(env.clone(), gossip.clone(), pool, federation),
                 join: JoinConfig {
                     retry: retry_join.iter().map(|r| r.serf_addr.to_string()).collect(),
                     ..JoinConfig::default()

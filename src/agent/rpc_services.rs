@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::server_role::RunningServer;
 use crate::client::Client;
+use crate::federation::{Federation, RegionService, TunnelSender};
 use crate::rpc::serve::Services;
 use crate::rpc::{AgentApi, AgentService, AgentStreams, Api, ApiService, ConnKind, NodeService};
 
@@ -13,13 +14,21 @@ pub(super) fn rpc_services(
     client: Option<&Client>,
     agent: &Arc<dyn AgentApi>,
     api: &Arc<dyn Api>,
+    (federation, tunnels): (&Federation, TunnelSender),
 ) -> Services {
     let local = Arc::new(AgentService::new(agent.clone()));
     let mut services = Services::new().with(ConnKind::Agent, local);
     if let Some(server) = server {
         let (own, forwarding) = (server.own.clone(), server.forwarding.clone());
         let api = ApiService::new(own, forwarding, server.root_keys.clone());
+        let regions = Arc::new(RegionService {
+            federation: federation.clone(),
+            agent: agent.clone(),
+            http: tunnels,
+        });
         services = services
+            .with(ConnKind::Region, regions.clone())
+            .with_tunnels(regions)
             .with(ConnKind::Raft, server.consensus.service())
             .with(ConnKind::Snapshot, server.consensus.service())
             .with(ConnKind::Api, Arc::new(api));

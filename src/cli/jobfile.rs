@@ -68,6 +68,12 @@ impl JobFile {
         self.draft.namespace.as_deref().unwrap_or_default()
     }
 
+    /// The region that the file names; `global` stands for any.
+    pub fn region(&self) -> Option<&str> {
+        let region = self.draft.region.as_deref();
+        region.filter(|region| !matches!(*region, "" | "global"))
+    }
+
     /// Whether registering the job creates no evaluation: periodic and parameterized jobs.
     pub fn starts_later(&self) -> bool {
         self.is_periodic() || self.draft.parameterized.is_some()

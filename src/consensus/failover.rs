@@ -75,7 +75,7 @@ impl Inner {
         tokio::select! {
             biased;
             () = self.service.leader_suspected.notified() => {}
-            () = self.network.pool.wait_closed(addr) => {}
+            () = self.network.pool.wait_closed(addr, ConnKind::Ping) => {}
         }
     }
 

@@ -67,7 +67,8 @@ impl std::fmt::Display for Party {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum JoinRefusal {
     #[error(
-        "{0} is of region `{r0}` and {1} of region `{r1}`: regions do not mix",
+        "{0} is of region `{r0}` and {1} of region `{r1}`: only servers can join \
+         another region",
         r0 = .0.what, r1 = .1.what
     )]
     Region(Party, Party),
@@ -184,7 +185,7 @@ mod tests {
         assert_eq!(
             refusal_after(|t| t.region = "mars".to_owned()),
             "`node-1` (10.0.0.1:4648) is of region `global` and `node-2` (10.0.0.2:4648) of \
-             region `mars`: regions do not mix"
+             region `mars`: only servers can join another region"
         );
         assert_eq!(
             refusal_after(|t| {

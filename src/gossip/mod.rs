@@ -193,6 +193,11 @@ impl Gossip {
         tcp::push_pull(&self.env, &self.handle, addr, true).await
     }
 
+    /// The record of the agent with this serf address, without joining it.
+    pub async fn identify(&self, addr: SocketAddr) -> Result<MemberRecord, PushPullError> {
+        tcp::identify(&self.env, &self.handle, addr).await
+    }
+
     /// Changes this agent's record and broadcasts it.
     pub async fn update(
         &self,

@@ -19,6 +19,13 @@
 //! server → Replies { the datagrams that it would have sent back }
 //! ```
 //!
+//! A server that was refused for its region asks for the other's record, to go on at its rpc port:
+//!
+//! ```text
+//! caller → Records { none }
+//! server → Records { its own one }
+//! ```
+//!
 //! Frames are `version u8 | length u32 | postcard`, encrypted where a key is set. [`FRAME_MAX`] and
 //! [`TIMEOUT`] are their limits.
 
@@ -37,6 +44,7 @@ use super::{
     records::{MemberEntry, Stamp},
 };
 use crate::env::{Conn, Metrics};
+use crate::model::MemberRecord;
 
 const VERSION: u8 = 1;
 
@@ -197,6 +205,21 @@ pub(super) async fn send_datagram(
     Ok(())
 }
 
+/// Asks the other side for its own record. Versions without regions close the connection.
+pub(super) async fn identify(
+    handle: &Handle,
+    conn: &mut Conn,
+) -> Result<MemberRecord, PushPullError> {
+    let frames = &mut Frames::new(handle, conn);
+    let records = Vec::new();
+    frames.write(&Frame::Records { records }).await?;
+    let Frame::Records { mut records } = frames.read_first().await? else {
+        return Err(PushPullError::UnexpectedFrame);
+    };
+    let own = records.pop().ok_or(PushPullError::UnexpectedFrame)?;
+    Ok(own.record)
+}
+
 /// The called side.
 pub(super) async fn serve(handle: &Handle, conn: &mut Conn) -> Result<(), PushPullError> {
     let frames = &mut Frames::new(handle, conn);
@@ -205,6 +228,12 @@ pub(super) async fn serve(handle: &Handle, conn: &mut Conn) -> Result<(), PushPu
         Ok(Frame::Datagram { from, datagram }) => {
             let datagrams = handle.tcp_datagram(from, datagram).await?;
             frames.write(&Frame::Replies { datagrams }).await?;
+            Ok(frames.conn.shutdown().await?)
+        }
+        Ok(Frame::Records { .. }) => {
+            let (info, _) = handle.info().await?;
+            let records = handle.records_of(vec![info.id]).await?;
+            frames.write(&Frame::Records { records }).await?;
             Ok(frames.conn.shutdown().await?)
         }
         Ok(_) => Err(PushPullError::UnexpectedFrame),

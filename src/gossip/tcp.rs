@@ -9,6 +9,7 @@ use super::{
     push_pull::{self, PushPullError},
 };
 use crate::env::{Conn, Env, Listener, TaskSet, timeout};
+use crate::model::MemberRecord;
 
 /// The maximum number of open inbound connections; further ones wait to be accepted.
 const INBOUND_MAX: usize = 32;
@@ -36,7 +37,21 @@ pub(super) async fn push_pull(
     result
 }
 
-/// Repeats an without_response probe over TCP: UDP may be blocked between the two members.
+/// The record of the agent at `addr`, which need not be a member.
+pub(super) async fn identify(
+    env: &Env,
+    handle: &Handle,
+    addr: SocketAddr,
+) -> Result<MemberRecord, PushPullError> {
+    let exchange = async {
+        let mut conn = env.net.connect(addr, CONNECT_TIMEOUT).await?;
+        push_pull::identify(handle, &mut conn).await
+    };
+    let result = timeout(&*env.clock, push_pull::TIMEOUT, exchange).await;
+    result.unwrap_or(Err(PushPullError::Timeout))
+}
+
+/// Repeats an unanswered probe over TCP: UDP may be blocked between the two members.
 pub(super) async fn probe(env: &Env, handle: &Handle, addr: SocketAddr, datagram: Vec<u8>) {
     let probe = async {
         let mut conn = env.net.connect(addr, PROBE_TIMEOUT).await?;

@@ -6,7 +6,7 @@ use axum::http::HeaderMap;
 
 use crate::model::address::IpRange;
 
-const FORWARDED_FOR: &str = "x-forwarded-for";
+pub(super) const FORWARDED_FOR: &str = "x-forwarded-for";
 
 /// The address of the client. Each proxy appends the address from which it got the request, so they
 /// are read from the last one on, as long as the one before is that of a trusted proxy: what comes

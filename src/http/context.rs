@@ -1,5 +1,6 @@
 //! The context of a request, which its handler receives.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -41,6 +42,9 @@ pub(crate) struct Ctx {
     pub tasks: TaskSet,
     pub response_budget: ResponseBudget,
     pub kept_json: KeptJson,
+    /// The client's address.
+    pub from: SocketAddr,
+    pub caller: Caller,
     pub method: Method,
     /// Still percent-encoded.
     pub path: String,

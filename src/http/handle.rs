@@ -95,6 +95,15 @@ impl RequestHandler {
         }
     }
 
+    /// A handler for the tunnels of other regions. Their servers are trusted to name the client, whose
+    /// address then counts for the limits and the audit log.
+    pub(super) fn for_regions(app: App, tasks: TaskSet) -> Self {
+        Self {
+            trusted_proxies: IpRange::ALL.to_vec(),
+            ..Self::new(App { pages: None, ..app }, tasks, false)
+        }
+    }
+
     pub(super) fn is_trusted_proxy(&self, ip: IpAddr) -> bool {
         self.trusted_proxies.iter().any(|range| range.contains(ip))
     }
@@ -107,7 +116,7 @@ impl RequestHandler {
         let origin = request.headers().contains_key(header::ORIGIN);
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         // Boxed, so that a blocking query does not keep the space of this future.
-        let mut response = match Box::pin(self.context(request, from.ip())).await {
+        let mut response = match Box::pin(self.context(request, from)).await {
             Ok(ctx) if page_form::is_form(&ctx.method, &ctx.path) => self.form(&ctx, from).await,
             Ok(ctx) => self.respond(&ctx, from).await,
             Err(error) => with_connection_close(error.into_response()),
@@ -158,10 +167,10 @@ impl RequestHandler {
     }
 
     /// Reads the request's body and creates the context for its route.
-    async fn context(&self, request: Request, from: IpAddr) -> Result<Box<Ctx>, HttpError> {
+    async fn context(&self, request: Request, from: SocketAddr) -> Result<Box<Ctx>, HttpError> {
         let (mut parts, body) = request.into_parts();
         self.origins.check(&parts)?;
-        self.check_attempts(&parts, from).await?;
+        self.check_attempts(&parts, from.ip()).await?;
         let mut app = self.app.clone();
         let of_page = identity::api_path_of_page(parts.uri.path()).filter(|_| app.pages.is_some());
         let caller = if of_page.is_some() || page_form::is_form(&parts.method, parts.uri.path()) {
@@ -172,7 +181,7 @@ impl RequestHandler {
         if self.needs_token {
             identity::authenticate(&*app.api, &caller).await?;
         }
-        app.api = Arc::new(CallerApi::new(app.api, caller));
+        app.api = Arc::new(CallerApi::new(app.api, caller.clone()));
         let upgrade = parts.extensions.remove::<OnUpgrade>();
         let (body, body_memory) = self.body(parts.uri.path(), body).await?;
         let params = Params::parse(parts.uri.query().unwrap_or_default());
@@ -183,6 +192,8 @@ impl RequestHandler {
             tasks: self.tasks.clone(),
             response_budget: self.response_budget.clone(),
             kept_json: self.kept_json.clone(),
+            from,
+            caller,
             method: parts.method,
             path: of_page.unwrap_or(parts.uri.path()).to_owned(),
             params,

@@ -94,6 +94,21 @@ pub(super) fn cookie(secret: Option<Secret>, https: bool) -> String {
     }
 }
 
+/// The token that names a caller in a forwarded request.
+pub(super) fn token_of(caller: &Caller) -> Option<String> {
+    match caller {
+        Caller::Token(secret) => Some(secret.0.to_string()),
+        Caller::Workload(token) => Some(token.0.to_string()),
+        // It must not get the rights of requests without a token.
+        Caller::Unknown => Some("invalid".to_owned()),
+        Caller::Anonymous
+        | Caller::Node(_)
+        | Caller::Task(_)
+        | Caller::Agent
+        | Caller::Introduced(_) => None,
+    }
+}
+
 /// The owner of a token, or the task with an identity.
 fn with_token(token: &str) -> Caller {
     // The three parts of a signed token (JWT). UUIDs have no dots.

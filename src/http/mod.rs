@@ -34,6 +34,7 @@ mod origin;
 mod page;
 mod page_form;
 mod params;
+mod regions;
 mod respond;
 mod response_budget;
 mod routes;
@@ -45,7 +46,8 @@ mod tls;
 pub use audit::{Audit, AuditFilter, AuditSink};
 pub use limits::Limits;
 pub use metrics_push::{MetricsPush, MetricsSink, PushProtocol, push_metrics};
-pub use serve::{serve, serve_tasks};
+pub use regions::OtherRegions;
+pub use serve::{serve, serve_regions, serve_tasks};
 pub use tls::HttpTls;
 
 /// What request handlers have access to.
@@ -66,4 +68,6 @@ pub struct App {
     pub limits: Limits,
     /// Where requests are recorded that change something.
     pub audit: Option<Audit>,
+    /// Without it, there are no other regions.
+    pub regions: Option<OtherRegions>,
 }

@@ -167,6 +167,8 @@ impl RequestHandler {
             tasks: ctx.tasks.clone(),
             response_budget: ctx.response_budget.clone(),
             kept_json: ctx.kept_json.clone(),
+            from: ctx.from,
+            caller: ctx.caller.clone(),
             method,
             path: path.to_string(),
             params: Params::parse(query),

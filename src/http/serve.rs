@@ -61,6 +61,15 @@ pub async fn serve_tasks(
     server.finish().await;
 }
 
+/// Serves the requests that other regions forward, until `token` is cancelled.
+pub async fn serve_regions(tunnels: Box<dyn Listener>, app: App, token: CancellationToken) {
+    let server = Server::new(&token, |connections| {
+        RequestHandler::for_regions(app, connections)
+    });
+    server.accept(&*tunnels, &token).await;
+    server.finish().await;
+}
+
 /// What the connections of one or more listeners share.
 struct Server {
     handler: Arc<RequestHandler>,

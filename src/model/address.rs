@@ -40,6 +40,18 @@ pub struct IpRange {
 }
 
 impl IpRange {
+    /// Every IPv4 and IPv6 address.
+    pub const ALL: [Self; 2] = [
+        Self {
+            base: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+            length: 0,
+        },
+        Self {
+            base: IpAddr::V6(Ipv6Addr::UNSPECIFIED),
+            length: 0,
+        },
+    ];
+
     /// The length of the prefix.
     pub fn length(&self) -> u32 {
         self.length

@@ -79,6 +79,8 @@ impl Level {
     pub const SCALING_EVENTS: Self = Self(3);
     /// Allocations have the addresses of their own network.
     pub const NETWORK_STATUS: Self = Self(4);
+    /// Servers talk to those of other regions.
+    pub const REGIONS: Self = Self(5);
     /// The newest level that this program knows.
     pub const NEWEST: Self = Self(5);
 

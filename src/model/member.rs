@@ -29,6 +29,13 @@ pub struct MemberRecord {
     pub version: u64,
 }
 
+impl MemberRecord {
+    /// `<name>.<region>`, which is unique among the servers of all regions.
+    pub fn full_name(&self) -> String {
+        format!("{}.{}", self.name, self.region)
+    }
+}
+
 /// The part of a record that only servers have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerRole {

@@ -178,6 +178,14 @@ pub struct FrameReader<R = ReadHalf<Conn>> {
     max: usize,
 }
 
+impl FrameReader {
+    /// The connection, to go on with another protocol. The other end must have sent nothing since the
+    /// last frame that was read.
+    pub fn reunite(self, writer: FrameWriter) -> Conn {
+        self.half.unsplit(writer.half)
+    }
+}
+
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub fn new(half: R, max: usize) -> Self {
         Self {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::watch;
 
 use super::{
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::env::{Conn, Env, timeout};
 use crate::model::Level;
-use crate::model::level::VariantSince;
+use crate::model::level::{UnitSince, VariantSince};
 
 const MAGIC: [u8; 4] = *b"TMN1";
 
@@ -86,6 +86,12 @@ pub enum ConnKind {
     Agent,
     /// One stream: an opening request, then data in both directions.
     Stream,
+    /// Requests between the servers of different regions, and those of clients about regions.
+    #[serde(with = "UnitSince::<5>")]
+    Region,
+    /// An opening request, then HTTP to the API of another region.
+    #[serde(with = "UnitSince::<5>")]
+    Tunnel,
 }
 
 impl ConnKind {
@@ -100,14 +106,27 @@ impl ConnKind {
             // Dashboards select this label.
             Self::Agent => "local",
             Self::Stream => "stream",
+            Self::Region => "region",
+            Self::Tunnel => "tunnel",
         }
+    }
+
+    /// Whether the servers of other regions may open it.
+    pub(super) fn crosses_regions(self) -> bool {
+        matches!(self, Self::Region | Self::Tunnel)
     }
 
     pub fn frame_max(self) -> usize {
         match self {
             // Responses of clients contain files.
             Self::Snapshot | Self::Node => SNAPSHOT_FRAME_MAX,
-            Self::Ping | Self::Raft | Self::Api | Self::Agent | Self::Stream => FRAME_MAX,
+            Self::Ping
+            | Self::Raft
+            | Self::Api
+            | Self::Agent
+            | Self::Stream
+            | Self::Region
+            | Self::Tunnel => FRAME_MAX,
         }
     }
 }
@@ -164,6 +183,36 @@ pub struct Connection {
     pub writer: FrameWriter,
 }
 
+impl Connection {
+    /// Sends one message, on a connection that is not shared.
+    pub async fn send<T: Serialize>(
+        &mut self,
+        what: &'static str,
+        message: &T,
+    ) -> Result<(), HandshakeError> {
+        let frame = Frame::new(
+            FrameKind::Data,
+            0,
+            codec::encode(self.level, what, message)?,
+        );
+        Ok(self.writer.send(&frame).await?)
+    }
+
+    /// Receives what the other end has [sent](Self::send).
+    pub async fn receive<T: DeserializeOwned>(
+        &mut self,
+        what: &'static str,
+    ) -> Result<T, HandshakeError> {
+        let frame = self.reader.next().await?.ok_or(HandshakeError::Closed)?;
+        Ok(codec::decode(self.level, what, &frame.payload)?)
+    }
+
+    /// Goes on without frames.
+    pub fn into_conn(self) -> Conn {
+        self.reader.reunite(self.writer)
+    }
+}
+
 /// The handshake of the connecting end.
 pub async fn connect(
     env: &Env,
@@ -183,7 +232,7 @@ pub async fn connect(
     let hello = Frame::new(
         FrameKind::Hello,
         0,
-        codec::encode(Level::OLDEST, "hello", &hello)?,
+        codec::encode(env.level, "hello", &hello)?,
     );
     let exchange = async {
         writer.send(&hello).await?;
@@ -228,7 +277,7 @@ pub async fn accept<T>(
         if frame.kind != FrameKind::Hello {
             return Err(HandshakeError::OtherProtocol);
         }
-        let hello: Hello = codec::decode(Level::OLDEST, "hello", &frame.payload)?;
+        let hello: Hello = codec::decode(env.level, "hello", &frame.payload)?;
         match negotiate(env.level, &hello, tokens)
             .and_then(|level| serves(hello.kind).map(|served| (level, served)))
         {

@@ -27,7 +27,7 @@ mod remote_node;
 mod remote_tests;
 mod root_keys;
 pub mod serve;
-mod services;
+pub mod services;
 pub mod stream;
 mod task_socket;
 #[cfg(test)]
@@ -56,7 +56,7 @@ pub use remote_agent::{keyring_at, members_at};
 pub(crate) use remote_node::request_node;
 pub use remote_node::{RemoteNode, RemoteNodes};
 pub use root_keys::{RootKeyApi, fetch_root_key, send_root_key};
-pub use serve::{Reject, Request, Service, Services, StreamService, serve};
+pub use serve::{Reject, Request, Service, Services, StreamService, TunnelService, serve};
 pub use services::{AgentService, ApiService, NodeService};
 pub use task_socket::{TaskSocket, task_sockets};
 pub use tls::{Certified, PeerRole, RpcTls, RpcTlsConfig};

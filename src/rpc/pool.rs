@@ -194,8 +194,8 @@ impl Pool {
 
     /// Keeps a connection to `addr` open and returns when it breaks, or immediately if connecting
     /// fails.
-    pub async fn wait_closed(&self, addr: SocketAddr) {
-        if let Ok(conn) = self.connection(addr, ConnKind::Ping).await {
+    pub async fn wait_closed(&self, addr: SocketAddr, kind: ConnKind) {
+        if let Ok(conn) = self.connection(addr, kind).await {
             conn.closed.cancelled().await;
         }
     }
@@ -274,7 +274,8 @@ impl Pool {
         Ok(conn)
     }
 
-    async fn connect(&self, addr: SocketAddr, kind: ConnKind) -> Result<Connection, CallError> {
+    /// Opens a connection that is not shared.
+    pub async fn connect(&self, addr: SocketAddr, kind: ConnKind) -> Result<Connection, CallError> {
         let env = &self.inner.env;
         if self.inner.group.token().is_cancelled() {
             return Err(CallError::Stopping);

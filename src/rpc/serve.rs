@@ -80,11 +80,17 @@ pub trait StreamService: Send + Sync {
     fn open(&self, request: Request, stream: RawStream) -> BoxFuture<'_, ()>;
 }
 
+/// Takes over connections of kind `Tunnel` after their handshake.
+pub trait TunnelService: Send + Sync {
+    fn open(&self, conn: Connection, peer: SocketAddr, role: PeerRole) -> BoxFuture<'_, ()>;
+}
+
 /// The services of an agent. Without a stream service, streams are refused.
 #[derive(Clone)]
 pub struct Services {
     by_kind: BTreeMap<ConnKind, Arc<dyn Service>>,
     streams: Option<Arc<dyn StreamService>>,
+    tunnels: Option<Arc<dyn TunnelService>>,
     conns_per_address: u32,
     tls: Option<RpcTls>,
     join: Option<Arc<dyn JoinApi>>,
@@ -95,6 +101,7 @@ impl Default for Services {
         Self {
             by_kind: BTreeMap::new(),
             streams: None,
+            tunnels: None,
             conns_per_address: CONNECTIONS_PER_ADDRESS,
             tls: None,
             join: None,
@@ -115,6 +122,11 @@ impl Services {
 
     pub fn with_streams(mut self, service: Arc<dyn StreamService>) -> Self {
         self.streams = Some(service);
+        self
+    }
+
+    pub fn with_tunnels(mut self, service: Arc<dyn TunnelService>) -> Self {
+        self.tunnels = Some(service);
         self
     }
 
@@ -140,7 +152,9 @@ impl Services {
         let served = match kind {
             ConnKind::Ping => true,
             ConnKind::Stream => self.streams.is_some(),
+            ConnKind::Tunnel => self.tunnels.is_some(),
             ConnKind::Raft
+            | ConnKind::Region
             | ConnKind::Snapshot
             | ConnKind::Api
             | ConnKind::Node
@@ -237,6 +251,9 @@ impl Shared {
         let mut serving = std::pin::pin!(async {
             if conn.kind == ConnKind::Stream {
                 self.stream(conn, caller, &stop).await;
+            } else if let (ConnKind::Tunnel, Some(tunnels)) = (conn.kind, &self.services.tunnels) {
+                let tunnel = tunnels.open(conn, peer, caller.role);
+                stop.run_until_cancelled(tunnel).await;
             } else {
                 self.requests(conn, caller, &stop).await;
             }
@@ -421,7 +438,9 @@ async fn read_requests(
         | ConnKind::Node
         | ConnKind::Agent
         | ConnKind::Ping
-        | ConnKind::Stream => IDLE_TIMEOUT,
+        | ConnKind::Stream
+        | ConnKind::Region
+        | ConnKind::Tunnel => IDLE_TIMEOUT,
     };
     loop {
         let Some(frame) = next_frame(env, &mut reader, idle_timeout).await? else {

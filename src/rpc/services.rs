@@ -282,14 +282,13 @@ async fn send<T: Serialize>(
     }
 }
 
-pub(super) fn decode<T: DeserializeOwned>(
-    request: &Request,
-    what: &'static str,
-) -> Result<T, Reject> {
+/// Decodes a request; `what` names it in the error.
+pub fn decode<T: DeserializeOwned>(request: &Request, what: &'static str) -> Result<T, Reject> {
     codec::decode(request.level, what, &request.bytes).map_err(|error| Reject(error.to_string()))
 }
 
-fn encode<T: Serialize>(
+/// Encodes the response to a request.
+pub fn encode<T: Serialize>(
     request: &Request,
     what: &'static str,
     response: &T,

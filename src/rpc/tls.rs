@@ -3,7 +3,8 @@
 //! Both ends prove with a certificate of the cluster's authority that they belong to it. If
 //! [names](RpcTlsConfig::region) are verified, the certificate also says what its owner may do: that
 //! for `server.<region>.nomad` belongs to a server, that for `client.<region>.nomad` to a client.
-//! Only servers replicate the state, and serve requests to the cluster.
+//! Only servers replicate the state, and serve requests to the cluster. The servers of other regions
+//! may only open the connections that [cross regions](ConnKind::crosses_regions).
 
 use std::io;
 use std::net::SocketAddr;
@@ -74,6 +75,8 @@ pub(super) struct Peer {
 pub(super) struct Access {
     /// A refusal if it may do nothing.
     role: Result<PeerRole, ConnRefusal>,
+    /// Whether it is a server of another region. It has no role in this one.
+    is_of_other_region: bool,
     /// Its name in a secure cluster.
     pub(super) member: Option<MemberName>,
     /// The authority of its certificate.
@@ -98,12 +101,16 @@ impl Access {
     /// On a port without TLS.
     pub(super) const UNVERIFIED: Self = Self {
         role: Ok(PeerRole::Server),
+        is_of_other_region: false,
         member: None,
         issuer: String::new(),
     };
 
     /// The role of the agent, if it may open a connection of this kind.
     pub(super) fn to(&self, kind: ConnKind) -> Result<PeerRole, ConnRefusal> {
+        if self.is_of_other_region && kind.crosses_regions() {
+            return Ok(PeerRole::Server);
+        }
         let role = self.role.clone()?;
         let for_servers = matches!(kind, ConnKind::Raft | ConnKind::Snapshot);
         if for_servers && role != PeerRole::Server {
@@ -280,6 +287,7 @@ impl RpcTlsConfig {
                 conn,
                 access: Access {
                     role,
+                    is_of_other_region: false,
                     member: None,
                     issuer: String::new(),
                 },
@@ -297,6 +305,7 @@ impl RpcTlsConfig {
         Ok(Peer {
             conn: secured.conn,
             access: Access {
+                is_of_other_region: role.is_err() && is_of_any_server(certificate),
                 role,
                 member,
                 issuer,
@@ -313,10 +322,17 @@ impl RpcTlsConfig {
     ) -> io::Result<(Conn, Option<CertificateDer<'static>>)> {
         let name = ServerName::try_from("tumen").expect("it is a valid host name");
         let secured = tls::connect(conn, name, self.client.clone()).await?;
-        let role = self.role(secured.certificate.as_ref());
-        let role = role.map_err(io::Error::other)?;
+        let certificate = secured.certificate.as_ref();
+        let role = match self.role(certificate) {
+            Err(_) if kind.crosses_regions() && is_of_any_server(certificate) => PeerRole::Server,
+            role => role.map_err(io::Error::other)?,
+        };
         let is_server_only = match kind {
-            ConnKind::Raft | ConnKind::Snapshot | ConnKind::Api => true,
+            ConnKind::Raft
+            | ConnKind::Snapshot
+            | ConnKind::Api
+            | ConnKind::Region
+            | ConnKind::Tunnel => true,
             ConnKind::Ping | ConnKind::Node | ConnKind::Agent | ConnKind::Stream => false,
         };
         if is_server_only && role != PeerRole::Server {
@@ -354,6 +370,19 @@ impl RpcTlsConfig {
             format!("its certificate is neither for {server} nor for {client}")
         })
     }
+}
+
+/// Whether a certificate that was verified is for `server.<region>.nomad`, whatever the region.
+fn is_of_any_server(certificate: Option<&CertificateDer<'_>>) -> bool {
+    let read = certificate.and_then(|der| tls::Certificate::read(der).ok());
+    let names = read
+        .map(|certificate| certificate.names)
+        .unwrap_or_default();
+    names.iter().any(|name| {
+        let region = name.strip_prefix("server.");
+        let region = region.and_then(|rest| rest.strip_suffix(".nomad"));
+        region.is_some_and(|region| !region.is_empty())
+    })
 }
 
 impl PeerRole {

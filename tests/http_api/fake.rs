@@ -986,6 +986,7 @@ impl Server {
             env: env.clone(),
         });
         let app = App {
+            regions: None,
             api: fake.clone(),
             own_api: fake.clone(),
             agent: fake.clone(),

@@ -108,11 +108,8 @@ fn leaders(client: &Client, members: &[AgentMember]) -> (Vec<(String, String)>, 
     regions.dedup();
     let (mut found, mut errors) = (Vec::new(), Vec::new());
     for region in regions {
-        match client
-            .get("/v1/status/leader")
-            .query("region", region)
-            .read::<String>()
-        {
+        let client = client.in_region(region);
+        match client.get("/v1/status/leader").read::<String>() {
             Ok(address) if !address.is_empty() => found.push((region.clone(), address)),
             Ok(_) => errors.push(format!(
                 "Error determining leaders: Region {region} has no leader"

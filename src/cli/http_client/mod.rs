@@ -153,6 +153,13 @@ impl Client {
         Self { config, runtime }
     }
 
+    /// A client whose requests are for this region.
+    pub fn in_region(&self, region: &str) -> Self {
+        let mut client = self.clone();
+        client.config.region = Some(region.to_owned());
+        client
+    }
+
     /// Runs a future to completion.
     pub fn block_on<F: Future>(&self, future: F) -> F::Output {
         self.runtime.block_on(future)

@@ -43,7 +43,11 @@ async fn incompatible_agents_are_refused_and_nothing_is_merged() {
         assert_eq!(stranger.gossip.members().borrow().len(), 1);
         stranger.task.stop().await.unwrap();
     };
-    check(|r| r.region = "mars".to_owned(), "regions do not mix").await;
+    check(
+        |r| r.region = "mars".to_owned(),
+        "only servers can join another region",
+    )
+    .await;
     check(|r| r.protocol = (4, 9), "upgrade the older one").await;
     let other_cluster = |r: &mut MemberRecord| {
         r.server = Some(ServerRole {

@@ -10,7 +10,7 @@ use crate::http::context::Ctx;
 use crate::http::dto::agent::*;
 use crate::http::dto::convert;
 use crate::http::error::HttpError;
-use crate::http::respond;
+use crate::http::{regions, respond};
 use crate::model::Access;
 use crate::model::member::Member;
 use crate::model::trust::Order;
@@ -28,7 +28,7 @@ pub(super) async fn agent(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> 
     }
     match tail {
         "self" => agent_self(ctx),
-        "members" => members(ctx),
+        "members" => members(ctx).await,
         "servers" if ctx.is_put() => set_servers(ctx).await,
         "servers" => servers(ctx),
         "health" => health(ctx),
@@ -117,20 +117,16 @@ fn config(info: &AgentInfo, meta: &BTreeMap<String, String>) -> serde_json::Valu
     })
 }
 
-/// Lists the servers, since Nomad's gossip has no other members; `all=true` adds the clients.
-fn members(ctx: &Ctx) -> Result<Response, HttpError> {
+/// Lists the servers of all regions, since Nomad's gossip has no other members; `all=true` adds the
+/// clients of this one.
+async fn members(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let all = ctx.params.flag("all", false)?;
     let info = ctx.app.agent.info();
     let wanted = |m: &&Member| all || m.record.server.is_some();
-    let members = ctx
-        .app
-        .agent
-        .members()
-        .values()
-        .filter(wanted)
-        .map(convert::member)
-        .collect();
+    let (own, others) = (ctx.app.agent.members(), regions::other_servers(ctx).await);
+    let members = own.values().filter(wanted).chain(&others);
+    let members = members.map(convert::member).collect();
     ctx.plain_json(&AgentMembers {
         members,
         server_dc: info.datacenter.clone(),
@@ -300,6 +296,10 @@ async fn force_leave(ctx: &Ctx) -> Result<Response, HttpError> {
         "" => return Err(HttpError::bad_request("missing node to force leave")),
         name => name.to_string(),
     };
+    let others = regions::other_servers(ctx).await;
+    if let Some(server) = others.iter().find(|m| m.record.full_name() == name) {
+        return regions::force_leave(ctx, server, &others).await;
+    }
     let prune = ctx.params.get("prune").is_some();
     match ctx.app.agent.force_leave(name, prune).await {
         // A member that is not known has left already.

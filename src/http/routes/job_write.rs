@@ -7,6 +7,7 @@ use crate::http::dto::client::IndexOnly;
 use crate::http::dto::convert;
 use crate::http::dto::jobs::*;
 use crate::http::error::HttpError;
+use crate::http::regions;
 use crate::http::respond::Meta;
 use crate::model::draft::JobDraft;
 use crate::model::job::{JobSpec, JobSubmission as Submission};
@@ -31,7 +32,10 @@ pub(super) async fn register(ctx: &Ctx, path: Option<JobKey>) -> Result<Response
     if path.is_some_and(|key| key.id.as_str() != id) {
         return Err(HttpError::bad_request("Job ID does not match name"));
     }
-    let draft = resolve_namespace_and_region(ctx, draft, &request.namespace, &request.region)?;
+    if let Some(region) = other_region(ctx, &draft, &request.region) {
+        return regions::forward(ctx, region).await;
+    }
+    let draft = with_namespace_and_region(ctx, draft, &request.namespace);
     let default_pool = has_no_pool(&draft);
     let (mut job, mut warnings) = jobspec::canonical(ctx, &draft)?;
     if request.preserve_resources {
@@ -54,29 +58,26 @@ pub(super) async fn register(ctx: &Ctx, path: Option<JobKey>) -> Result<Response
     register_response(ctx, reply)
 }
 
-/// Sets the job's namespace and region from the query parameters, the request's body or the job.
-fn resolve_namespace_and_region(
-    ctx: &Ctx,
-    mut draft: JobDraft,
-    namespace: &str,
-    region: &str,
-) -> Result<JobDraft, HttpError> {
+/// The region that a job is for, unless it is this agent's. `requested`: that in the request's body.
+fn other_region<'a>(ctx: &Ctx, draft: &'a JobDraft, requested: &'a str) -> Option<&'a str> {
+    let own = &ctx.app.agent.info().region;
+    let wanted = match draft.region.as_deref() {
+        None | Some("") => requested,
+        Some(region) => region,
+    };
+    (!matches!(wanted, "" | "global") && wanted != own).then_some(wanted)
+}
+
+/// Sets this agent's region, and the namespace from the query parameters, the request's body or the job.
+fn with_namespace_and_region(ctx: &Ctx, mut draft: JobDraft, namespace: &str) -> JobDraft {
     for name in [ctx.params.text("namespace"), namespace] {
         if !name.is_empty() {
             draft.namespace = Some(name.to_string());
             break;
         }
     }
-    let own = ctx.app.agent.info().region.clone();
-    let wanted = match draft.region.as_deref() {
-        None | Some("") => region,
-        Some(region) => region,
-    };
-    if !matches!(wanted, "" | "global") && wanted != own {
-        return Err(HttpError::failed("No path to region"));
-    }
-    draft.region = Some(own);
-    Ok(draft)
+    draft.region = Some(ctx.app.agent.info().region.clone());
+    draft
 }
 
 /// Whether the job gets the default node pool of its namespace.
@@ -157,7 +158,10 @@ pub(super) async fn plan(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> 
     if id != key.id.as_str() {
         return Err(HttpError::bad_request("Job ID does not match"));
     }
-    let draft = resolve_namespace_and_region(ctx, draft, "", "")?;
+    if let Some(region) = other_region(ctx, &draft, "") {
+        return regions::forward(ctx, region).await;
+    }
+    let draft = with_namespace_and_region(ctx, draft, "");
     let (job, warnings) = jobspec::canonical(ctx, &draft)?;
     let reply = ctx
         .call(Op::PlanJob(PlanJob {

@@ -56,7 +56,7 @@ use uuid::Uuid;
 use super::context::Ctx;
 use super::error::HttpError;
 use super::params::decode;
-use super::respond;
+use super::{regions, respond};
 pub(crate) use ui::protect as protect_page;
 
 /// Paths that redirect to themselves with a slash appended, as in Nomad.
@@ -97,7 +97,11 @@ pub(crate) async fn dispatch(ctx: &Ctx) -> Result<Response, HttpError> {
     if ctx.method == Method::OPTIONS && is_cross_origin(path) {
         return Ok(preflight());
     }
-    check_region(ctx)?;
+    if ctx.params.get("region").is_some()
+        && let Some(region) = Box::pin(regions::target(ctx)).await
+    {
+        return Box::pin(regions::forward(ctx, region)).await;
+    }
     let (resource, tail) = match rest.split_once('/') {
         Some((resource, tail)) => (resource, Some(tail)),
         None => (rest, None),
@@ -139,6 +143,7 @@ fn route<'a>(ctx: &'a Ctx, resource: &'a str, tail: Option<&'a str>) -> Response
         ("quota-usages", None) => Box::pin(quota::usages(ctx)),
         ("quota", tail) => Box::pin(quota::one(ctx, tail)),
         ("agent", Some(tail)) => Box::pin(agent::agent(ctx, tail)),
+        ("regions", None) => Box::pin(operator::regions(ctx)),
         ("status", Some(tail)) => Box::pin(operator::status(ctx, tail)),
         ("system", Some(tail)) => Box::pin(operator::system(ctx, tail)),
         ("operator", Some(tail)) => Box::pin(operator::operator(ctx, tail)),
@@ -151,7 +156,6 @@ fn route<'a>(ctx: &'a Ctx, resource: &'a str, tail: Option<&'a str>) -> Response
 fn route_sync(ctx: &Ctx, resource: &str, tail: Option<&str>) -> Result<Response, HttpError> {
     match (resource, tail) {
         ("job", Some("")) => Err(HttpError::not_found("job not found")),
-        ("regions", None) => operator::regions(ctx),
         _ => Err(unsupported(resource, &ctx.path)),
     }
 }
@@ -195,18 +199,6 @@ fn preflight() -> Response {
         HeaderValue::from_static("GET, HEAD"),
     );
     response
-}
-
-/// Rejects requests for another region.
-fn check_region(ctx: &Ctx) -> Result<(), HttpError> {
-    let region = ctx.params.text("region");
-    // Unless it is given a region, Nomad's Go client sends this one with requests for logs and files.
-    let is_default = region == "global" && ctx.path.starts_with("/v1/client/");
-    if region.is_empty() || is_default || region == ctx.app.agent.info().region {
-        Ok(())
-    } else {
-        Err(HttpError::failed("No path to region"))
-    }
 }
 
 /// `path` with the request's query string.

@@ -1,5 +1,6 @@
 //! Routes for cluster operations: leader, scheduler configuration, garbage collection and regions.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use axum::http::{Method, StatusCode};
@@ -10,6 +11,7 @@ use crate::http::dto::convert;
 use crate::http::dto::operator::*;
 use crate::http::error::HttpError;
 use crate::http::params::decode;
+use crate::http::regions::other_servers;
 use crate::http::respond;
 use crate::http::respond::Meta;
 use crate::model::Access;
@@ -59,9 +61,12 @@ async fn raft_view(ctx: &Ctx) -> Result<RaftView, HttpError> {
 }
 
 /// `/v1/regions`
-pub(super) fn regions(ctx: &Ctx) -> Result<Response, HttpError> {
+pub(super) async fn regions(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
-    ctx.plain_json(&[&ctx.app.agent.info().region])
+    let others = other_servers(ctx).await.into_iter();
+    let mut names: BTreeSet<_> = others.map(|server| server.record.region).collect();
+    names.insert(ctx.app.agent.info().region.clone());
+    ctx.plain_json(&names)
 }
 
 /// `/v1/system/…`

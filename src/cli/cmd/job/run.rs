@@ -57,7 +57,10 @@ pub fn run(ctx: &mut Ctx, args: &RunArgs) -> CommandResult {
         ctx.println(json::pretty(&json!({ "Job": file.draft })));
         return Ok(OK);
     }
-    let client = ctx.client(&args.general)?;
+    let mut client = ctx.client(&args.general)?;
+    if let Some(region) = file.region() {
+        client = client.in_region(region); // its evaluation is there
+    }
     let response = register(args, &client, &file)?;
     print_warnings(ctx, &response.warnings);
     let namespace = match file.namespace() {

@@ -380,7 +380,7 @@ pub fn member(member: &model::member::Member) -> AgentMember {
         delegate_cur: 4,
         delegate_max: 5,
         delegate_min: 2,
-        name: format!("{}.{}", record.name, record.region),
+        name: record.full_name(),
         port: record.serf_addr.port(),
         protocol_cur: 2,
         protocol_max: 5,
