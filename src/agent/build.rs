@@ -145,7 +145,8 @@ impl Agent {
         let gossip = builder.start_gossip(serf, record.clone())?;
         let members = gossip.0.members();
         let peers = builder.start_discovery(&gossip.0, record).await?;
-        let server = replica.map(|r| r.serve(&builder.env, members, &builder.process));
+        let server =
+            replica.map(|r| r.serve(&builder.env, members, &peers.federation, &builder.process));
         let api = builder.api(server.as_ref(), &peers);
         let node_api = as_node(&api, identity);
         let (sockets, opened) = task_sockets();

@@ -24,6 +24,8 @@ pub(super) fn rpc_services(
         let regions = Arc::new(RegionService {
             federation: federation.clone(),
             agent: agent.clone(),
+            api: server.forwarding.clone(),
+            authoritative_region: server.authoritative_region.clone(),
             http: tunnels,
         });
         services = services

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::consensus::{self, AddressResolver, Bootstrap, Consensus, Peer};
 use crate::env::Env;
+use crate::federation::Federation;
 use crate::gossip::Gossip;
 use crate::model::{MemberRecord, Members};
 use crate::rpc::{Api, ForwardingApi, Pool, RootKeyApi};
@@ -31,6 +32,8 @@ pub(super) struct RunningServer {
     /// Forwards requests to the leader if necessary.
     pub(super) forwarding: Arc<dyn Api>,
     pub(super) root_keys: Arc<dyn RootKeyApi>,
+    /// The other region that this one copies from.
+    pub(super) authoritative_region: Option<String>,
     pub(super) running: Subsystem,
 }
 
@@ -96,6 +99,7 @@ impl Replica {
         self,
         env: &Env,
         members: watch::Receiver<Members>,
+        federation: &Federation,
         process: &CancellationToken,
     ) -> RunningServer {
         let members = self.members.get_or_init(|| members).clone();
@@ -111,10 +115,12 @@ impl Replica {
             autopilot: self.settings.autopilot,
             scheduler: self.settings.scheduler,
             gc: self.settings.gc,
+            federation: federation.clone(),
             pool: self.pool.clone(),
         };
         let raft = Arc::new(self.consensus.clone());
         let keystore = self.keystore.clone();
+        let authoritative_region = self.acl.authoritative_region.clone();
         let server = Server::new(
             env.clone(),
             raft,
@@ -135,6 +141,7 @@ impl Replica {
             own,
             forwarding: Arc::new(forwarding),
             root_keys: Arc::new(self.keystore),
+            authoritative_region,
             running,
         }
     }

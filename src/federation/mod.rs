@@ -11,9 +11,11 @@
 //! | `directory` | the known regions and their servers; no I/O |
 //! | `gossip` | keeps the directory up to date, and saves it |
 //! | `tunnel` | connections to the HTTP API of another region |
+//! | `api` | reads and writes of a leader in another region |
 //! | `service` | serves the requests of other agents |
 //! | `wire` | the messages |
 
+mod api;
 mod directory;
 mod gossip;
 #[cfg(test)]

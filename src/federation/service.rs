@@ -9,15 +9,21 @@ use futures_util::future::BoxFuture;
 use super::Federation;
 use super::tunnel::TunnelSender;
 use super::wire::{RegionRequest, RegionResponse};
-use crate::model::error_chain;
+use crate::model::{Caller, error_chain};
 use crate::rpc::handshake::Connection;
 use crate::rpc::services::{decode, encode};
-use crate::rpc::{AgentApi, PeerRole, Reject, Request, Service, TunnelService};
+use crate::rpc::{
+    AgentApi, Api, Call, Op, PeerRole, Query, Read, Reject, Request, Service, TunnelService,
+};
 
 /// What a server does for other regions, and for its own clients that ask about them.
 pub struct RegionService {
     pub federation: Federation,
     pub agent: Arc<dyn AgentApi>,
+    /// The API of this region.
+    pub api: Arc<dyn Api>,
+    /// The other region that this one copies from.
+    pub authoritative_region: Option<String>,
     /// See [`tunnel_listener`](super::tunnel_listener).
     pub http: TunnelSender,
 }
@@ -43,8 +49,67 @@ impl RegionService {
                 report: federation.receive(report).map_err(Reject)?,
                 has_leader: self.agent.leader().is_some(),
             },
+            RegionRequest::Read(query) => {
+                let read = self.api.read(self.admit_query(*query)?);
+                let read = request.cancelled.run_until_cancelled(read).await;
+                let read = read.ok_or_else(|| Reject("the request was cancelled".to_owned()))?;
+                RegionResponse::Read(Box::new(read))
+            }
+            RegionRequest::Call(call) => {
+                RegionResponse::Call(Box::new(self.api.call(self.admit_call(*call)?).await))
+            }
         })
     }
+
+    /// The query as it is run here, if other regions may send it.
+    fn admit_query(&self, query: Query) -> Result<Query, Reject> {
+        let caller = match &query.read {
+            Read::Replicated => self.check_authoritative().map(|()| user(query.caller))?,
+            _ => return Err(not_between_regions()),
+        };
+        Ok(Query { caller, ..query })
+    }
+
+    /// The call as it is run here, if other regions may send it.
+    fn admit_call(&self, call: Call) -> Result<Call, Reject> {
+        match &call.op {
+            Op::ChangeAcl(_) | Op::ChangeNamespace(_) | Op::UpsertPool(_) | Op::DeletePool(_) => {
+                self.check_authoritative()?;
+            }
+            _ => return Err(not_between_regions()),
+        }
+        let caller = user(call.caller);
+        Ok(Call { caller, ..call })
+    }
+
+    /// Two regions that name each other would pass a write back and forth.
+    fn check_authoritative(&self) -> Result<(), Reject> {
+        let Some(other) = &self.authoritative_region else {
+            return Ok(());
+        };
+        Err(Reject(format!(
+            "region {:?} is not authoritative, it copies from {other:?}: all servers need the same \
+             `server.authoritative_region`",
+            self.federation.region()
+        )))
+    }
+}
+
+/// The agents, nodes and tasks of another region have no rights here. Only tokens count.
+fn user(caller: Caller) -> Caller {
+    match caller {
+        Caller::Anonymous | Caller::Token(_) => caller,
+        Caller::Unknown
+        | Caller::Node(_)
+        | Caller::Task(_)
+        | Caller::Agent
+        | Caller::Workload(_)
+        | Caller::Introduced(_) => Caller::Unknown,
+    }
+}
+
+fn not_between_regions() -> Reject {
+    Reject("other regions may not send this request".to_owned())
 }
 
 impl Service for RegionService {

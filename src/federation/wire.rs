@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::NoPath;
 use crate::model::Member;
+use crate::rpc::{ApiError, Call, CallResponse, Query, QueryResponse};
 
 /// A request to a server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -18,6 +19,10 @@ pub(super) enum RegionRequest {
         /// Whether the receiver is to tell all other servers.
         from_client: bool,
     },
+    /// From the leader of another region. → [`RegionResponse::Read`]
+    Read(Box<Query>),
+    /// From the leader of another region. → [`RegionResponse::Call`]
+    Call(Box<Call>),
 }
 
 /// The response to a [`RegionRequest`].
@@ -31,6 +36,8 @@ pub(super) enum RegionResponse {
     /// Those of other regions.
     Servers(Vec<Member>),
     Done,
+    Read(Box<Result<QueryResponse, ApiError>>),
+    Call(Box<Result<CallResponse, ApiError>>),
 }
 
 /// What a server knows about regions.

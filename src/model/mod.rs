@@ -53,6 +53,7 @@ pub mod pool;
 pub mod proposed_usage;
 pub mod quota;
 pub mod reference;
+pub mod replication;
 pub mod resources;
 pub mod root_key;
 pub mod scaling;

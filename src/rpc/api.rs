@@ -28,6 +28,7 @@ use crate::model::namespace::{NamespaceSpec, NamespaceWrite};
 use crate::model::operation::*;
 use crate::model::pool::NodePool;
 use crate::model::quota::QuotaUsage;
+use crate::model::replication::Replicated;
 use crate::model::root_key::{RootKeyInfo, RootKeyMeta};
 use crate::model::scaling::ScalingEvent;
 use crate::model::trust::Trust;
@@ -236,6 +237,9 @@ pub enum Read {
     Sources(#[serde(with = "VariantSince::<3>")] MeshService),
     /// The last changes that the server has seen. → [`Body::Events`]
     Events(#[serde(with = "VariantSince::<3>")] EventFilter),
+    /// What other regions copy from the authoritative one. → [`Body::Replicated`]
+    #[serde(with = "UnitSince::<5>")]
+    Replicated,
 }
 
 /// The response to a [`Query`].
@@ -301,6 +305,7 @@ pub enum Body {
         index: Index,
         events: Vec<Event>,
     },
+    Replicated(#[serde(with = "VariantSince::<5>")] Box<Replicated>),
 }
 
 /// The Raft cluster as one server sees it.

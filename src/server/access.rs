@@ -30,6 +30,10 @@ pub struct AclConfig {
     pub gc: Duration,
     /// A file with an index allows to bootstrap again. `None`: there is none.
     pub reset_file: Option<PathBuf>,
+    /// The other region from which tokens, policies and namespaces are copied.
+    pub authoritative_region: Option<String>,
+    /// A management token of that region.
+    pub replication_token: Option<Secret>,
 }
 
 impl Default for AclConfig {
@@ -39,6 +43,8 @@ impl Default for AclConfig {
             ttl: (Duration::from_secs(60), Duration::from_secs(24 * 3600)),
             gc: Duration::from_secs(3600),
             reset_file: None,
+            authoritative_region: None,
+            replication_token: None,
         }
     }
 }

@@ -35,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::consensus::{Consensus, ProposeError};
 use crate::env::{Env, SteadyClock, TaskSet, timeout};
+use crate::federation::{Federation, NoPath};
 use crate::model::autopilot::AutopilotConfig;
 use crate::model::view::SchedulerConfig;
 use crate::model::{EvalId, Level, MemberStatus, Members, Timestamp};
@@ -75,6 +76,8 @@ pub struct RaftCluster {
     pub gc: GcConfig,
     /// For requests to the other servers.
     pub pool: Pool,
+    /// For requests to other regions.
+    pub federation: Federation,
 }
 
 /// The context that operations and leader tasks share.
@@ -188,6 +191,12 @@ impl Ctx {
     /// Wall time, as commands carry it.
     pub fn now(&self) -> Timestamp {
         Timestamp(self.time.wall())
+    }
+
+    /// The way to other regions.
+    pub fn federation(&self) -> Result<&Federation, ApiError> {
+        let cluster = self.cluster.as_ref().ok_or(NoPath::UnknownRegion)?;
+        Ok(&cluster.federation)
     }
 
     /// A new evaluation id.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::acl_command::AclChange;
+use super::acl_command::{AclChange, AclGarbage};
 use super::pack::StoredPlan;
 use super::variable_command::{ReencryptedItems, RootKeyChange, VariableChange};
 use crate::model::acl::AclObjects;
@@ -22,6 +22,7 @@ use crate::model::node::{Drain, DrainStatus, NodeEvent};
 use crate::model::operation::*;
 use crate::model::plan::{DeploymentUpdate, PlanResult};
 use crate::model::pool::NodePool;
+use crate::model::replication::Replicated;
 use crate::model::scaling::ScalingNote;
 use crate::model::validation_error;
 use crate::model::view::SchedulerConfig;
@@ -166,6 +167,8 @@ pub enum Change {
     DeleteVolumeClaim(#[serde(with = "VariantSince::<3>")] DeleteVolumeClaim),
     ChangeAcl(#[serde(with = "VariantSince::<3>")] Box<AclChange>),
     ChangeNamespace(#[serde(with = "VariantSince::<3>")] Box<NamespaceWrite>),
+    /// Stores and deletes objects as the authoritative region has.
+    Replicate(#[serde(with = "VariantSince::<5>")] Box<(Replicated, AclGarbage)>),
 }
 
 /// A job as it is to be stored; the same spec again keeps its version. The evaluation is stored in

@@ -80,7 +80,7 @@ fn kind(change: &Change) -> &'static str {
         Change::SetServices(_) | Change::RegisterServices(_) | Change::DeleteService(_) => {
             "ServiceRegistration"
         }
-        Change::UpsertPool(_) | Change::DeletePool(_) => "NodePoolUpserted",
+        Change::UpsertPool(_) | Change::DeletePool(_) | Change::Replicate(_) => "NodePoolUpserted",
         Change::ChangeVariable(_) => "VariableUpdated",
         Change::Barrier
         | Change::SetSchedulerConfig(_)

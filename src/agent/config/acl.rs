@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::values::ConfigReader;
+use crate::model::Secret;
 use crate::server::{AclConfig, Enforcement, IdentityConfig, IntroductionConfig};
 
 impl ConfigReader<'_> {
@@ -17,8 +18,16 @@ impl ConfigReader<'_> {
             let key = "acl.token_min_expiration_ttl";
             self.reject(key, " is longer than acl.token_max_expiration_ttl");
         }
+        let enabled = self.bool("acl.enabled", false);
+        let own = self.text("region").unwrap_or_else(|| "global".to_string());
+        let authoritative = self.text("server.authoritative_region");
+        let is_other = |region: &String| enabled && !region.is_empty() && *region != own;
+        // The leader's log says so if it is not a token.
+        let token = self.text("acl.replication_token");
         AclConfig {
-            enabled: self.bool("acl.enabled", false),
+            enabled,
+            authoritative_region: authoritative.filter(is_other),
+            replication_token: token.and_then(|text| text.trim().parse().ok().map(Secret)),
             ttl,
             gc: self.duration("server.acl_token_gc_threshold", default.gc),
             ..default

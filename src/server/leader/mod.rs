@@ -15,6 +15,7 @@
 //! | [`gc`] | a timer, `SystemGc` | deletes objects that are no longer needed |
 //! | [`keyring`] | root keys, timers | creates, replaces and removes root keys |
 //! | [`variable_locks`] | variables, timers | releases locks that are not renewed |
+//! | [`replication`] | the authoritative region | copies its tokens, policies and namespaces |
 
 pub mod alloc_updates;
 pub mod autopilot;
@@ -29,6 +30,7 @@ pub mod node_liveness;
 pub mod periodic_launcher;
 pub mod placements_in_flight;
 pub mod plan_applier;
+pub mod replication;
 pub mod system_jobs;
 pub mod variable_locks;
 
@@ -40,7 +42,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Ctx;
 use crate::env::TaskSet;
-use crate::model::Timestamp;
+use crate::model::{Index, Timestamp};
 use crate::rpc::api::ClusterHealth;
 use crate::state::Change;
 
@@ -55,6 +57,8 @@ pub(crate) struct LeaderTasks {
     pub alloc_updates: alloc_updates::AllocUpdateQueue,
     pub health: watch::Receiver<ClusterHealth>,
     pub locks: Arc<variable_locks::LockTimers>,
+    /// The index of the authoritative region up to which it is replicated.
+    pub replicated: watch::Receiver<Index>,
     /// Limits the scheduler runs: the other tasks need the CPU too.
     pub scheduling: Semaphore,
     /// The placements that are being committed.
@@ -80,6 +84,7 @@ pub(super) fn start(ctx: &Arc<Ctx>, term: &TaskSet) {
             alloc_updates: alloc_updates::start(&ctx, &group),
             health: autopilot::start(&ctx, &group),
             locks: variable_locks::start(&ctx, &group),
+            replicated: replication::start(&ctx, &group),
             scheduling: Semaphore::new(SCHEDULING_MAX),
             placements: Default::default(),
         });

@@ -166,7 +166,7 @@ fn of_read(view: &Snapshot, query: &Query) -> Access {
         }
         Read::Variable { namespace, path } => variable(namespace, path, VariableCapability::Read),
         Read::Quotas => Access::ReadQuotas,
-        Read::Snapshot | Read::RootKeys => Access::Management,
+        Read::Snapshot | Read::RootKeys | Read::Replicated => Access::Management,
         Read::Acl(read) => match read {
             AclRead::Tokens => Access::Management,
             // Who signs in has to know how.
@@ -452,6 +452,7 @@ pub(super) fn visible(rights: &Rights, query: &Query, mut body: Body) -> Body {
         | Body::Trust(_)
         | Body::ScalingEvents(_)
         | Body::Quotas(_)
+        | Body::Replicated(_)
         | Body::Acl(_) => {}
     }
     body

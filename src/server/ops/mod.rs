@@ -8,6 +8,7 @@
 mod access;
 pub(super) mod acl;
 mod alloc;
+mod authoritative;
 mod client;
 mod connect;
 mod deployment;
@@ -31,6 +32,7 @@ mod snapshot;
 mod variable;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
@@ -45,6 +47,9 @@ use crate::state::{Applied, Change, ChangeResult, Command};
 pub(super) use job_list::JobListCache;
 pub(super) use read::trust_of;
 pub(super) use sign_in::DocumentCache;
+
+/// How long a write in another region may take.
+const REGION_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Api for Server {
     fn read(&self, query: Query) -> BoxFuture<'_, Result<QueryResponse, ApiError>> {
@@ -70,13 +75,16 @@ async fn perform(
     caller: &Caller,
 ) -> Result<CallResponse, ApiError> {
     let tasks = ctx.leader_tasks().await?;
-    load_key(ctx, caller).await;
-    let rights = access::check_call(ctx, &ctx.snapshot(), caller, &op)?;
     let call = CallCtx {
         ctx,
         request,
         caller,
     };
+    if let Some(region) = authoritative::region_for(ctx, caller, &op) {
+        return Box::pin(authoritative::write(&call, &tasks, region, op)).await;
+    }
+    load_key(ctx, caller).await;
+    let rights = access::check_call(ctx, &ctx.snapshot(), caller, &op)?;
     let respond = first_response(&op);
     let result = dispatch(&call, &tasks, op).await;
     match (&result, respond, ctx.snapshot().applied_request(request)) {
@@ -163,6 +171,17 @@ struct CallCtx<'a> {
 }
 
 impl CallCtx<'_> {
+    /// Performs an operation in another region, for the same caller and with the same request id.
+    async fn in_region(&self, region: &str, op: Op) -> Result<CallResponse, ApiError> {
+        let call = Call {
+            request: self.request,
+            timeout: REGION_TIMEOUT,
+            op,
+            caller: self.caller.clone(),
+        };
+        self.ctx.federation()?.call(region, call).await
+    }
+
     /// Commits the call's change.
     async fn commit(&self, change: Change) -> Result<Applied, ApiError> {
         let command = Command::once(self.request, self.ctx.now(), change);

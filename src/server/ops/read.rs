@@ -27,6 +27,7 @@ use crate::server::Ctx;
 use crate::server::access::Rights;
 use crate::server::identity::load_key;
 use crate::server::leader::heartbeat::OpenPoll;
+use crate::server::leader::replication::replicated;
 use crate::state::tables::variable::StoredVariable;
 use crate::state::{Key, Snapshot, Table};
 
@@ -197,6 +198,9 @@ fn keys(read: &Read) -> Vec<Key> {
         }
         Read::Acl(_) | Read::Sources(_) => vec![Key::Table(Table::Acl)],
         Read::Authorize(_) | Read::Authenticate | Read::Introduction(_) => Vec::new(),
+        Read::Replicated => [Table::Acl, Table::Namespaces, Table::Pools]
+            .map(Key::Table)
+            .into(),
         Read::Namespaces => vec![Key::Table(Table::Namespaces)],
         Read::Quotas => vec![Key::Table(Table::Namespaces), Key::Table(Table::Allocs)],
     }
@@ -337,6 +341,11 @@ async fn body(
         Read::Authenticate if !ctx.is_known(view, &query.caller) => return Err(ApiError::Denied),
         Read::Authenticate => Body::Acl(Box::new(AclObjects::Nothing)),
         Read::Namespaces => Body::Namespaces(view.namespaces()),
+        // Without access control, everybody could read the tokens that are left from earlier.
+        Read::Replicated if !ctx.acl.enabled => {
+            return Err(ApiError::BadRequest("ACL support disabled".to_owned()));
+        }
+        Read::Replicated => Body::Replicated(Box::new(replicated(view, ctx.now()))),
         Read::Quotas => Body::Quotas(view.quotas()),
     })
 }

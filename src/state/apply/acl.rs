@@ -152,7 +152,7 @@ impl Txn<'_> {
         written(AclObjects::SignIn(SignInObjects::Rule(Some(rule))))
     }
 
-    fn delete_acl(&mut self, garbage: &AclGarbage) -> ApplyResult {
+    pub(super) fn delete_acl(&mut self, garbage: &AclGarbage) -> ApplyResult {
         let acl = &mut self.t.acl;
         garbage.tokens.iter().for_each(|id| acl.remove_token(*id));
         garbage

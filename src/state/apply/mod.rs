@@ -16,6 +16,7 @@ mod namespace;
 mod node;
 mod plan;
 mod pool;
+mod replication;
 mod restore;
 mod scaling;
 mod variable;
@@ -151,6 +152,7 @@ impl Txn<'_> {
             Change::DeleteVolumeClaim(op) => self.delete_volume_claim(op),
             Change::ChangeAcl(change) => self.change_acl(change),
             Change::ChangeNamespace(change) => self.change_namespace(change),
+            Change::Replicate(change) => self.replicate(&change.0, &change.1),
         }
     }
 

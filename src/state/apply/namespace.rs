@@ -49,6 +49,12 @@ impl Txn<'_> {
             let text = format!("nonexistent quota {quota:?}");
             return Err(ChangeError::Namespace(text));
         }
+        self.store_namespace(spec);
+        Ok(())
+    }
+
+    /// A quota that does not exist limits nothing.
+    pub(super) fn store_namespace(&mut self, spec: &NamespaceSpec) {
         let old = self.t.namespaces.get(&spec.name);
         let create_index = old.as_ref().map_or(self.index, |old| old.create_index);
         self.t.namespaces.put(NamespaceSpec {
@@ -57,11 +63,10 @@ impl Txn<'_> {
             ..spec.clone()
         });
         let old_quota = old.map(|old| old.quota).unwrap_or_default();
-        if old_quota != *quota {
+        if old_quota != spec.quota {
             self.t.capacity.insert(quota_class(&spec.name), self.index);
             self.quota_freed(&old_quota);
         }
-        Ok(())
     }
 
     /// Records that a quota may have room for more.

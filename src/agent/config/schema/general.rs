@@ -202,7 +202,9 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ("acl.role_ttl", CURRENT_TOKENS),
     (
         "acl.replication_token",
-        Warned("there are no other regions to copy tokens and policies from"),
+        Supported(
+            "A management token of `server.authoritative_region`, with which servers copy from there.",
+        ),
     ),
     ("acl.*", NO_SUCH_OPTION),
     (

@@ -171,7 +171,9 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     (
         "server.authoritative_region",
-        NoEffect("there are no tokens and policies to copy between regions"),
+        Supported(
+            "With `acl.enabled`, the [region](regions.md) from which global tokens, policies, namespaces and node pools are copied. Default: the own one.",
+        ),
     ),
     (
         "server.enabled_schedulers",
