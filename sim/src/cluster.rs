@@ -428,7 +428,7 @@ pub fn starts_old(seed: u64) -> bool {
 }
 
 /// Whether the cluster of a seed controls access. Old agents cannot.
-fn controls_access(seed: u64) -> bool {
+pub fn controls_access(seed: u64) -> bool {
     !starts_old(seed) && SimEntropy::named(seed, "access").range(0..2) == 0
 }
 

@@ -45,6 +45,7 @@ pub mod membership;
 mod mesh;
 mod names;
 pub mod operator;
+pub mod region;
 pub mod run;
 pub mod scenario;
 pub mod schedule;

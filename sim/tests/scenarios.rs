@@ -22,6 +22,8 @@ use tumen_sim::run::{sim, sim_twice};
 
 #[path = "scenarios/launches.rs"]
 mod launches;
+#[path = "scenarios/regions.rs"]
+mod regions;
 #[path = "scenarios/secure.rs"]
 mod secure;
 

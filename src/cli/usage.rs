@@ -25,7 +25,6 @@ const UNSUPPORTED: &[&str] = &[
     "sentinel",
     "setup",
     "alloc pause",
-    "deployment unblock",
     "operator client-state",
     "operator snapshot redact",
     "operator snapshot state",

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Index;
 use super::ids::{AllocId, DeploymentId, JobId, JobKey, Namespace};
+use super::level::{Since, UnitSince};
 use super::small_map::SmallMap;
 use super::time::Timestamp;
 
@@ -27,6 +28,9 @@ pub struct Deployment {
     pub modify_index: Index,
     pub create_time: Timestamp,
     pub modify_time: Timestamp,
+    /// Whether it is coordinated with those of other regions.
+    #[serde(with = "Since::<5>")]
+    pub is_multiregion: bool,
 }
 
 impl Deployment {
@@ -71,6 +75,12 @@ pub enum DeploymentStatus {
     Failed,
     Successful,
     Cancelled,
+    /// It waits for the regions before it.
+    #[serde(with = "UnitSince::<5>")]
+    Pending,
+    /// It is complete, and waits for the other regions.
+    #[serde(with = "UnitSince::<5>")]
+    Blocked,
 }
 
 impl DeploymentStatus {
@@ -82,17 +92,24 @@ impl DeploymentStatus {
             Self::Failed => "failed",
             Self::Successful => "successful",
             Self::Cancelled => "cancelled",
+            Self::Pending => "pending",
+            Self::Blocked => "blocked",
         }
     }
 
     /// Whether the deployment is not finished.
     pub fn is_active(self) -> bool {
-        matches!(self, Self::Running | Self::Paused)
+        matches!(
+            self,
+            Self::Running | Self::Paused | Self::Pending | Self::Blocked
+        )
     }
 }
 
 /// Nomad's status descriptions. Clients match on them.
 pub mod description {
+    use super::{DeploymentGroup, SmallMap};
+
     pub const RUNNING: &str = "Deployment is running";
     pub const RUNNING_NEEDS_PROMOTION: &str = "Deployment is running but requires manual promotion";
     pub const RUNNING_AUTO_PROMOTION: &str = "Deployment is running pending automatic promotion";
@@ -103,4 +120,22 @@ pub mod description {
     pub const FAILED_ALLOCATIONS: &str = "Failed due to unhealthy allocations";
     pub const FAILED_PROGRESS: &str = "Failed due to progress deadline";
     pub const FAILED_BY_USER: &str = "Deployment marked as failed";
+    pub const PENDING_PEER: &str = "Deployment is pending, waiting for peer region";
+    pub const BLOCKED: &str = "Deployment is complete but waiting for peer region";
+    pub const FAILED_PEER: &str = "Failed because of an error in peer region";
+
+    /// The description of a running deployment.
+    pub fn of_running(groups: &SmallMap<String, DeploymentGroup>) -> &'static str {
+        let canaries = groups.values();
+        let mut unpromoted = canaries
+            .filter(|g| g.desired_canaries > 0 && !g.promoted)
+            .peekable();
+        if unpromoted.peek().is_none() {
+            RUNNING
+        } else if unpromoted.all(|g| g.auto_promote) {
+            RUNNING_AUTO_PROMOTION
+        } else {
+            RUNNING_NEEDS_PROMOTION
+        }
+    }
 }

@@ -12,6 +12,7 @@ use super::constraint::{Affinity, Constraint, Spread};
 use super::identity::Identity;
 use super::ids::{JobId, JobKey, Namespace};
 use super::level::{Since, UnitSince};
+use super::multiregion::Multiregion;
 use super::parameterized::{Dispatch, Parameterized};
 use super::periodic::Periodic;
 use super::resources::{Network, Resources};
@@ -45,6 +46,10 @@ pub struct Job {
     pub job_modify_index: Index,
     #[serde(with = "Since::<3>")]
     pub version_tag: Option<VersionTag>,
+    /// Set if this version was registered in several regions at once: the id that it has in all of
+    /// them. Only then is its deployment coordinated with theirs.
+    #[serde(with = "Since::<5>")]
+    pub rollout: Option<uuid::Uuid>,
 }
 
 impl Job {
@@ -62,6 +67,7 @@ impl Job {
             modify_index: 0,
             job_modify_index: 0,
             version_tag: None,
+            rollout: None,
         }
     }
 
@@ -124,6 +130,8 @@ pub struct JobSpec {
     /// Set in jobs that were created by a dispatch.
     #[serde(with = "Since::<3>")]
     pub dispatch: Option<Dispatch>,
+    #[serde(with = "Since::<5>")]
+    pub multiregion: Option<Box<Multiregion>>,
 }
 
 impl JobSpec {

@@ -43,6 +43,7 @@ pub mod level;
 pub mod member;
 pub mod member_name;
 pub mod metric;
+pub mod multiregion;
 pub mod namespace;
 pub mod node;
 pub mod operation;

@@ -24,6 +24,7 @@ use crate::model::event::{Event, EventFilter};
 use crate::model::identity::{IntroductionRequest, PublicKeys, Token, TokenRequest};
 use crate::model::job::JobSubmission;
 use crate::model::level::{HintSince, Since, UnitSince, VariantSince};
+use crate::model::multiregion::{MultiregionWrite, Progress};
 use crate::model::namespace::{NamespaceSpec, NamespaceWrite};
 use crate::model::operation::*;
 use crate::model::pool::NodePool;
@@ -240,6 +241,8 @@ pub enum Read {
     /// What other regions copy from the authoritative one. → [`Body::Replicated`]
     #[serde(with = "UnitSince::<5>")]
     Replicated,
+    /// How far this region is with a rollout of a multiregion job. → [`Body::Rollout`]
+    Rollout(#[serde(with = "VariantSince::<5>")] JobKey, uuid::Uuid),
 }
 
 /// The response to a [`Query`].
@@ -306,6 +309,7 @@ pub enum Body {
         events: Vec<Event>,
     },
     Replicated(#[serde(with = "VariantSince::<5>")] Box<Replicated>),
+    Rollout(#[serde(with = "VariantSince::<5>")] Progress),
 }
 
 /// The Raft cluster as one server sees it.
@@ -484,6 +488,8 @@ pub enum Op {
     ChangeNamespace(#[serde(with = "VariantSince::<3>")] Box<NamespaceWrite>),
     /// Deletes evaluations while the broker is paused. → [`CallResponse::Done`]
     DeleteEvals(#[serde(with = "VariantSince::<4>")] Vec<EvalId>),
+    /// → what the same write returns for one region; [`CallResponse::Updated`] for a check
+    Multiregion(#[serde(with = "VariantSince::<5>")] Box<MultiregionWrite>),
 }
 
 /// The result of an [`Op`].

@@ -31,14 +31,20 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Whether the deployment is paused or failed, which stops the rollout.
+    /// Whether the deployment is pending, paused or failed, which stops the rollout.
     pub(super) fn rollout_stopped(&self) -> bool {
         self.deployment.as_ref().is_some_and(|d| {
             matches!(
                 d.status,
-                DeploymentStatus::Paused | DeploymentStatus::Failed
+                DeploymentStatus::Pending | DeploymentStatus::Paused | DeploymentStatus::Failed
             )
         })
+    }
+
+    /// Whether the deployment waits for other regions before it starts.
+    pub(super) fn is_pending(&self) -> bool {
+        let status = self.deployment.as_ref().map(|d| d.status);
+        status == Some(DeploymentStatus::Pending)
     }
 
     /// The group's state in the deployment of this version.
@@ -76,7 +82,7 @@ pub(super) fn reconcile(
         return changes;
     };
     let (deployment, old_deployment) = current_and_old(latest, job);
-    let context = Context {
+    let mut context = Context {
         view,
         eval,
         job,
@@ -86,6 +92,18 @@ pub(super) fn reconcile(
     };
     reconcile_groups(&context, allocs, ids, &mut changes);
     update_deployment(&context, ids, &mut changes);
+    let created = changes
+        .deployment
+        .as_ref()
+        .filter(|_| context.deployment.is_none());
+    if let Some(pending) = created.filter(|d| d.status == DeploymentStatus::Pending) {
+        // These changes have given it its goals, but must wait for its turn.
+        context.deployment = Some(Arc::new(pending.clone()));
+        changes.groups.clear();
+        changes.follow_ups.clear();
+        let allocs = by_group(view.allocs_of_job(&key));
+        reconcile_groups(&context, allocs, ids, &mut changes);
+    }
     changes
 }
 
@@ -172,7 +190,7 @@ fn update_deployment(context: &Context<'_>, ids: &mut Ids, changes: &mut JobChan
         let mut next = (**current).clone();
         next.groups.extend(groups);
         if next.status == DeploymentStatus::Running {
-            next.status_description = running_description(&next.groups).to_string();
+            next.status_description = description::of_running(&next.groups).to_string();
         }
         changes.deployment_id = current.status.is_active().then_some(current.id);
         // The goals of a system job also depend on which placements fail.
@@ -193,6 +211,13 @@ fn create_deployment(
     groups: SmallMap<String, DeploymentGroup>,
 ) -> Deployment {
     let job = context.job;
+    let old = context.old_deployment.as_deref();
+    let is_multiregion = job.rollout.is_some() && old.is_none_or(|d| !is_of_version(d, job));
+    let (status, text) = if is_multiregion {
+        (DeploymentStatus::Pending, description::PENDING_PEER)
+    } else {
+        (DeploymentStatus::Running, description::of_running(&groups))
+    };
     Deployment {
         id: ids.deployment(),
         namespace: job.spec.namespace.clone(),
@@ -201,28 +226,14 @@ fn create_deployment(
         job_modify_index: job.modify_index,
         job_spec_modify_index: job.job_modify_index,
         job_create_index: job.create_index,
-        status: DeploymentStatus::Running,
-        status_description: running_description(&groups).to_string(),
+        status,
+        status_description: text.to_string(),
+        is_multiregion,
         groups,
         eval_priority: context.eval.priority,
         create_index: 0,
         modify_index: 0,
         create_time: context.now,
         modify_time: context.now,
-    }
-}
-
-/// The status description of a running deployment.
-fn running_description(groups: &SmallMap<String, DeploymentGroup>) -> &'static str {
-    let canaries = groups.values();
-    let mut unpromoted = canaries
-        .filter(|g| g.desired_canaries > 0 && !g.promoted)
-        .peekable();
-    if unpromoted.peek().is_none() {
-        description::RUNNING
-    } else if unpromoted.all(|g| g.auto_promote) {
-        description::RUNNING_AUTO_PROMOTION
-    } else {
-        description::RUNNING_NEEDS_PROMOTION
     }
 }

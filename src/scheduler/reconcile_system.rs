@@ -250,7 +250,8 @@ impl SystemReconciler<'_> {
         for (node, previous) in std::mem::take(&mut self.missing) {
             // A node that returns may be one of the first with the new version.
             let canary = canarying && limit > 0 && previous.is_some();
-            let placement = self.placement(node, previous, canarying && !canary);
+            let keeps_version = canarying && !canary || self.context.is_pending();
+            let placement = self.placement(node, previous, keeps_version);
             if let Some(placement) = placement {
                 limit -= usize::from(canary);
                 self.changes.updates.place += 1;
@@ -282,7 +283,8 @@ impl SystemReconciler<'_> {
                 ..AllocPlacement::new(alloc.name.clone(), Some(alloc), None)
             });
         }
-        self.changes.deployment = deployment;
+        // A pending deployment keeps its goal, which includes the nodes that wait.
+        self.changes.deployment = deployment.filter(|_| !self.context.is_pending());
     }
 
     /// The placement on a node that runs nothing of the group; `None` if it has to wait. While

@@ -78,6 +78,7 @@ static PLACEHOLDER: LazyLock<Arc<Job>> = LazyLock::new(|| {
             parent: None,
             parameterized: None,
             dispatch: None,
+            multiregion: None,
         },
         Timestamp::UNSET,
     ))

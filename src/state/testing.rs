@@ -51,6 +51,7 @@ fn spec(id: &str, count: u32) -> JobSpec {
         parent: None,
         parameterized: None,
         dispatch: None,
+        multiregion: None,
     }
 }
 
@@ -281,6 +282,7 @@ pub(crate) fn deployment(n: u128, job: &Job) -> Deployment {
         job_version: job.version,
         job_modify_index: job.modify_index,
         job_spec_modify_index: job.job_modify_index,
+        is_multiregion: false,
         job_create_index: job.create_index,
         groups: groups.collect(),
         status: DeploymentStatus::Running,

@@ -221,6 +221,7 @@ fn deployment(job: &Job) -> Deployment {
         job_version: 0,
         job_modify_index: job.job_modify_index,
         job_spec_modify_index: job.job_modify_index,
+        is_multiregion: false,
         job_create_index: job.create_index,
         groups: SmallMap::from_iter([(
             "app".to_string(),
@@ -413,7 +414,7 @@ impl Fake {
                     },
                 }],
             }),
-            Read::Acl(_) => {
+            Read::Acl(_) | Read::Replicated | Read::Rollout(..) => {
                 return Err(ApiError::BadRequest("ACL support disabled".to_string()));
             }
             Read::Authorize(_) | Read::Authenticate => Body::Acl(Box::new(AclObjects::Nothing)),

@@ -13,6 +13,7 @@ mod files;
 mod interruptions;
 #[path = "../common/ports.rs"]
 mod ports;
+mod regions;
 mod relay;
 mod rotation;
 mod secrets;

@@ -22,8 +22,10 @@ commands! {
         Fail(UpdateArgs) => fail,
         /// Pause a deployment
         Pause(UpdateArgs) => pause,
-        /// Resume a paused deployment
+        /// Resume a paused deployment, or start a pending one
         Resume(UpdateArgs) => resume,
+        /// Complete a multiregion deployment that waits for other regions
+        Unblock(UpdateArgs) => unblock,
     }
 }
 
@@ -212,6 +214,15 @@ fn fail(ctx: &mut Ctx, args: &UpdateArgs) -> CommandResult {
         .unwrap_or_default();
     ctx.println(format!("Deployment \"{}\" failed{reverted}", found.id));
     follow(ctx, &args.monitor, &client, &response.eval_id)
+}
+
+fn unblock(ctx: &mut Ctx, args: &UpdateArgs) -> CommandResult {
+    let client = ctx.client(&args.general)?;
+    let found = lookup::deployment(&client, &args.deployment)?;
+    let call = client.put(format!("/v1/deployment/unblock/{}", found.id));
+    call.send().context("Error unblocking deployment")?;
+    ctx.println(format!("Deployment \"{}\" unblocked", found.id));
+    Ok(OK)
 }
 
 fn follow(ctx: &mut Ctx, flags: &MonitorFlags, client: &Client, eval: &str) -> CommandResult {

@@ -8,6 +8,7 @@ pub mod block;
 pub mod deployment;
 pub mod eval;
 mod job_end;
+mod regions;
 
 use std::time::{Duration, Instant};
 
@@ -20,6 +21,7 @@ use crate::http::dto::alloc::AllocListStub;
 use crate::http::dto::eval::Evaluation;
 use eval::{EvalProgress, Finished, Line};
 pub use job_end::job_end;
+pub use regions::regions;
 
 /// The wait of a blocking query.
 const WAIT: Duration = Duration::from_secs(2);
@@ -143,7 +145,11 @@ fn with_retries<'c, T: DeserializeOwned>(
 pub fn is_transient(error: &ApiError) -> bool {
     match error {
         ApiError::Unreachable { .. } | ApiError::Transport { .. } => true,
-        ApiError::Status { code, text } => *code == 503 || text.contains("No cluster leader"),
+        ApiError::Status { code, text } => {
+            // With the name of the region, it exists but does not respond.
+            let passes = ["No cluster leader", "No path to region \""];
+            *code == 503 || passes.iter().any(|part| text.contains(part))
+        }
         ApiError::Scheme { .. }
         | ApiError::Tls { .. }
         | ApiError::Authority { .. }

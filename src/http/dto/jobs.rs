@@ -6,7 +6,7 @@ use super::alloc::{AllocListStub, AllocMetric};
 use super::diff::JobDiff;
 use super::eval::Evaluation;
 use super::{JobJson, Rfc3339Time, is_zero, nullable};
-use crate::model::draft::JobDraft;
+use crate::model::draft::{JobDraft, MultiregionDraft};
 
 wire! {
     /// A job in a list.
@@ -22,7 +22,7 @@ wire! {
         #[serde(skip_serializing_if = "Option::is_none")]
         pub meta: Option<BTreeMap<String, String>>,
         pub modify_index: u64,
-        pub multiregion: Option<()>,
+        pub multiregion: Option<MultiregionDraft>,
         pub name: String,
         #[serde(skip_serializing_if = "is_zero")]
         pub namespace: String,

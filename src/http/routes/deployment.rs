@@ -8,6 +8,7 @@ use crate::http::dto::deployment::*;
 use crate::http::error::HttpError;
 use crate::http::page::{Key, Listing};
 use crate::http::respond::Meta;
+use crate::model::multiregion::MultiregionWrite;
 use crate::model::operation::{PauseDeployment, PromoteDeployment, SetDeploymentHealth};
 use crate::model::{AllocId, DeploymentId};
 use crate::rpc::{CallResponse, Op, Read};
@@ -56,7 +57,10 @@ pub(super) async fn deployment(ctx: &Ctx, tail: &str) -> Result<Response, HttpEr
         "pause" => pause(ctx, id)?,
         "promote" => promote(ctx, id)?,
         "allocation-health" => health(ctx, id)?,
-        "unblock" => return Err(HttpError::unavailable("a multi-region deployment")),
+        "unblock" => Op::Multiregion(Box::new(MultiregionWrite::Unblock(uuid_of(
+            id,
+            "deployment",
+        )?))),
         _ => return Err(HttpError::no_such_path()),
     };
     update(ctx, op).await

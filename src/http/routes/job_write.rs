@@ -11,6 +11,7 @@ use crate::http::regions;
 use crate::http::respond::Meta;
 use crate::model::draft::JobDraft;
 use crate::model::job::{JobSpec, JobSubmission as Submission};
+use crate::model::multiregion::MultiregionWrite;
 use crate::model::operation::{
     DeregisterJob, EvaluateJob, PlanJob, RegisterJob, RevertJob, SetJobStability,
 };
@@ -54,13 +55,23 @@ pub(super) async fn register(ctx: &Ctx, path: Option<JobKey>) -> Result<Response
         warnings,
         default_pool,
     };
-    let reply = ctx.call(Op::RegisterJob(Box::new(op))).await?;
+    let op = if draft.regions().is_empty() {
+        Op::RegisterJob(Box::new(op))
+    } else {
+        Op::Multiregion(Box::new(MultiregionWrite::Register(op)))
+    };
+    let reply = ctx.call(op).await?;
     register_response(ctx, reply)
 }
 
 /// The region that a job is for, unless it is this agent's. `requested`: that in the request's body.
 fn other_region<'a>(ctx: &Ctx, draft: &'a JobDraft, requested: &'a str) -> Option<&'a str> {
     let own = &ctx.app.agent.info().region;
+    let regions = draft.regions();
+    if let Some(first) = regions.first() {
+        // Any of its regions can register it in the others.
+        return (!regions.contains(&own.as_str())).then_some(first);
+    }
     let wanted = match draft.region.as_deref() {
         None | Some("") => requested,
         Some(region) => region,
@@ -162,12 +173,21 @@ pub(super) async fn plan(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> 
         return regions::forward(ctx, region).await;
     }
     let draft = with_namespace_and_region(ctx, draft, "");
-    let (job, warnings) = jobspec::canonical(ctx, &draft)?;
+    let (mut job, warnings) = jobspec::canonical(ctx, &draft)?;
+    let mut default_pool = has_no_pool(&draft);
+    let block = job
+        .multiregion
+        .clone()
+        .filter(|_| !draft.regions().is_empty());
+    if let Some(own) = block.as_ref().and_then(|block| block.region(&job.region)) {
+        job = own.copy_of(&job);
+        default_pool &= own.node_pool.is_empty();
+    }
     let reply = ctx
         .call(Op::PlanJob(PlanJob {
             job: Box::new(job),
             diff: request.diff,
-            default_pool: has_no_pool(&draft),
+            default_pool,
         }))
         .await?;
     let CallResponse::Planned(mut plan) = reply else {
@@ -181,14 +201,14 @@ pub(super) async fn plan(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> 
 /// `DELETE /v1/job/<id>`. An unknown job is not an error.
 pub(super) async fn deregister(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
     let params = || -> Result<_, HttpError> {
-        ctx.params.flag("global", false)?;
         Ok((
+            ctx.params.flag("global", false)?,
             ctx.params.flag("purge", false)?,
             ctx.params.flag("no_shutdown_delay", false)?,
             ctx.params.number("eval_priority")?.unwrap_or_default(),
         ))
     };
-    let (purge, no_shutdown_delay, eval_priority) =
+    let (global, purge, no_shutdown_delay, eval_priority) =
         params().map_err(|e| HttpError::failed(e.text))?;
     let op = DeregisterJob {
         key,
@@ -196,7 +216,13 @@ pub(super) async fn deregister(ctx: &Ctx, key: JobKey) -> Result<Response, HttpE
         no_shutdown_delay,
     };
     let eval_priority = priority(eval_priority)?;
-    let reply = ctx.call(Op::DeregisterJob { op, eval_priority }).await;
+    // Clusters with older servers do not have that operation, and no other regions.
+    let op = if global && !regions::other_servers(ctx).await.is_empty() {
+        Op::Multiregion(Box::new(MultiregionWrite::Deregister { op, eval_priority }))
+    } else {
+        Op::DeregisterJob { op, eval_priority }
+    };
+    let reply = ctx.call(op).await;
     let response = match reply {
         Ok(CallResponse::Registered {
             index,

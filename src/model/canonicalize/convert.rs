@@ -19,6 +19,7 @@ use crate::model::value::ConfigValue;
 mod artifact;
 mod identity;
 mod launches;
+mod multiregion;
 pub(super) mod network;
 mod scaling;
 mod secret;
@@ -118,6 +119,8 @@ pub(super) fn job(job: &JobDraft, defaults: &CanonicalDefaults, diag: &mut Diagn
         periodic: launches::periodic(job, diag),
         parameterized: launches::parameterized(job, diag),
         dispatch: launches::dispatch(job, diag),
+        multiregion: (job.multiregion.as_ref())
+            .map(|block| Box::new(multiregion::multiregion(block, diag))),
         parent: job
             .parent_id
             .as_deref()

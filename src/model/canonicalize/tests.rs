@@ -277,10 +277,6 @@ fn unsupported_features_are_errors_that_name_them() {
             "the provider \"custom\" of secret \"x\"",
         ),
         ("038-csi-plugin.json", "a csi_plugin block"),
-        (
-            "039-multiregion-schedule.json",
-            "a job over several regions (multiregion)",
-        ),
         ("039-multiregion-schedule.json", "a schedule block"),
     ] {
         let made = canonical(fixture(capture));

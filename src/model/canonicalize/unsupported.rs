@@ -24,12 +24,6 @@ fn is_nonzero(number: Option<i64>) -> bool {
 }
 
 pub(super) fn job(job: &JobDraft, diag: &mut Diagnostics) {
-    let at = ScopeRef::JOB;
-    diag.unsupported(
-        at,
-        job.multiregion.is_some(),
-        "a job over several regions (multiregion)",
-    );
     for inner in job.groups.iter().flatten() {
         group(inner, diag);
     }

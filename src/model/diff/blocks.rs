@@ -12,6 +12,7 @@ use crate::model::job::{
     JobSpec, JobUi, Lifecycle, MigrateStrategy, ReschedulePolicy, RestartMode, RestartPolicy,
     UpdateStrategy,
 };
+use crate::model::multiregion::Multiregion;
 use crate::model::parameterized::Parameterized;
 use crate::model::periodic::Periodic;
 use crate::model::resources::{Network, PortRequest};
@@ -46,6 +47,23 @@ pub(super) fn job(job: &Job) -> Block {
         .with(spec.ui.as_ref().map(ui))
         .with(spec.periodic.as_ref().map(periodic))
         .with(spec.parameterized.as_ref().map(parameterized))
+        .with(spec.multiregion.as_deref().map(multiregion))
+}
+
+fn multiregion(block: &Multiregion) -> Block {
+    let strategy = Block::new("Strategy")
+        .field("MaxParallel", block.max_parallel)
+        .field("OnFailure", block.on_failure.as_str());
+    let regions = block.regions.iter().enumerate().map(|(at, region)| {
+        Block::keyed("Region", &region.name)
+            .field("Count", region.count)
+            .field("Name", &region.name)
+            .field("NodePool", &region.node_pool)
+            .field("Order", at + 1)
+            .map("Meta", &region.meta)
+            .with(Block::of_set("Datacenters", &region.datacenters))
+    });
+    Block::new("Multiregion").with([strategy]).with(regions)
 }
 
 /// A group without its tasks.

@@ -74,6 +74,23 @@ pub struct JobDraft {
     pub version_tag: Option<VersionTagDraft>,
 }
 
+impl JobDraft {
+    /// The regions in which the job is to be registered, by its block `multiregion`.
+    ///
+    /// None for a job that was read from the API: that is one region's copy, with the counts and
+    /// metadata of that region, and only goes back there.
+    pub fn regions(&self) -> Vec<&str> {
+        let is_copy = self.create_index.is_some_and(|index| index != 0);
+        let block = self.multiregion.as_ref().filter(|_| !is_copy);
+        let regions = block
+            .into_iter()
+            .flat_map(|block| block.regions.iter().flatten());
+        regions
+            .filter_map(|region| region.name.as_deref())
+            .collect()
+    }
+}
+
 /// A named tag of a job version.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -105,7 +122,7 @@ pub struct UiLinkDraft {
     pub url: Option<String>,
 }
 
-/// A job that runs in several regions; Nomad Enterprise only.
+/// A job that runs in several regions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MultiregionDraft {

@@ -90,6 +90,13 @@ pub fn validate(spec: &JobSpec) -> ValidationReport {
         seen.entry(&group.name).or_insert(i);
         self::group(spec, group, &mut out);
     }
+    for error in spec
+        .multiregion
+        .iter()
+        .flat_map(|block| block.validation_errors())
+    {
+        out.job(error);
+    }
     if !(1..=100).contains(&spec.priority) {
         out.job("job priority must be between [1, 100]");
     }

@@ -35,6 +35,7 @@ fn spec() -> JobSpec {
         parent: None,
         parameterized: None,
         dispatch: None,
+        multiregion: None,
     }
 }
 

@@ -403,6 +403,17 @@ fn rollout(
             let resume = step(format!("tumen deployment resume {id}"), "resumes it");
             Some((Verdict::Waiting, vec![reason], vec![resume]))
         }
+        DeploymentStatus::Pending => {
+            let reason = format!("{of} waits until the regions before this one have deployed.");
+            let resume = step(format!("tumen deployment resume {id}"), "starts it now");
+            Some((Verdict::Waiting, vec![reason], vec![resume]))
+        }
+        DeploymentStatus::Blocked => {
+            let reason =
+                format!("{of} is complete, and waits until those of all other regions are.");
+            let unblock = step(format!("tumen deployment unblock {id}"), "completes it now");
+            Some((Verdict::Waiting, vec![reason], vec![unblock]))
+        }
         DeploymentStatus::Running => {
             let mut reasons: Vec<String> = Vec::new();
             let mut steps = Vec::new();

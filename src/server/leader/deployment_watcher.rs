@@ -318,17 +318,33 @@ fn change(ctx: &Ctx, view: &Snapshot, deployment: &Deployment, step: Step) -> Op
             },
             eval: Some(Box::new(eval)),
         },
-        Step::Succeed => Change::UpdateDeployment {
-            update: DeploymentUpdate {
-                id: deployment.id,
-                status: DeploymentStatus::Successful,
-                description: description::SUCCESSFUL.to_string(),
-            },
-            eval: None,
-            revert: None,
-        },
+        Step::Succeed if deployment.is_multiregion => {
+            set_status(deployment, DeploymentStatus::Blocked, description::BLOCKED)
+        }
+        Step::Succeed => succeed(deployment),
         Step::Fail(reason) => fail(ctx, view, deployment, reason),
     })
+}
+
+/// The change that ends a deployment with success.
+pub(in crate::server) fn succeed(deployment: &Deployment) -> Change {
+    set_status(
+        deployment,
+        DeploymentStatus::Successful,
+        description::SUCCESSFUL,
+    )
+}
+
+fn set_status(deployment: &Deployment, status: DeploymentStatus, description: &str) -> Change {
+    Change::UpdateDeployment {
+        update: DeploymentUpdate {
+            id: deployment.id,
+            status,
+            description: description.to_string(),
+        },
+        eval: None,
+        revert: None,
+    }
 }
 
 /// A new evaluation of a deployment's job.
@@ -361,6 +377,7 @@ pub(in crate::server) fn fail(
                     submit_time: ctx.now(),
                     stable: false,
                     stop: false,
+                    rollout: None,
                     ..(*job).clone()
                 }));
             }

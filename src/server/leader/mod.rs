@@ -7,6 +7,7 @@
 //! | [`plan_applier`] | plans | verifies them on the newest state and commits them |
 //! | [`alloc_updates`] | reports of clients | commits them in batches |
 //! | [`deployment_watcher`] | deployments, allocations, timers | promotes, completes and fails deployments |
+//! | [`multiregion`] | deployments, a timer | starts and ends them in step with other regions |
 //! | [`node_drainer`] | nodes, allocations, deadlines | migrates allocations off draining nodes |
 //! | [`node_liveness`] | gossip, closed polls, a timer | probes silent nodes and marks dead ones down |
 //! | [`system_jobs`] | nodes | evaluates jobs that run on every node |
@@ -25,6 +26,7 @@ pub mod eval_worker;
 pub mod gc;
 pub mod heartbeat;
 pub mod keyring;
+pub mod multiregion;
 pub mod node_drainer;
 pub mod node_liveness;
 pub mod periodic_launcher;
@@ -90,6 +92,7 @@ pub(super) fn start(ctx: &Arc<Ctx>, term: &TaskSet) {
         });
         eval_broker::start(&ctx, &tasks, &group);
         deployment_watcher::start(&ctx, &group);
+        multiregion::start(&ctx, &group);
         node_drainer::start(&ctx, &group);
         system_jobs::start(&ctx, &group);
         node_liveness::start(&ctx, &group);

@@ -13,7 +13,7 @@ use super::spawn_essential;
 use crate::env::TaskSet;
 use crate::model::namespace::NamespaceWrite;
 use crate::model::replication::Replicated;
-use crate::model::{Caller, ClusterView, Index, Namespace, Timestamp, pool};
+use crate::model::{Caller, Index, Namespace, Timestamp, pool};
 use crate::rpc::{ApiError, Body, Query, Read};
 use crate::server::Ctx;
 use crate::state::acl_command::AclGarbage;

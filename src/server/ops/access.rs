@@ -10,8 +10,9 @@ use crate::model::access::{PoolCapability, VariableCapability, VolumeCapability}
 use crate::model::acl::{AclRead, AclWrite};
 use crate::model::event::{EventObject, Topic};
 use crate::model::job::JobSpec;
+use crate::model::multiregion::MultiregionWrite;
 use crate::model::namespace::NamespaceWrite;
-use crate::model::operation::VariableWrite;
+use crate::model::operation::{DeregisterJob, VariableWrite};
 use crate::model::sign_in::{SignInRead, SignInWrite};
 use crate::model::trust;
 use crate::model::variable::Items;
@@ -111,6 +112,7 @@ fn of_read(view: &Snapshot, query: &Query) -> Access {
         | Read::JobEvals(key)
         | Read::JobDeployments(key)
         | Read::JobServices(key)
+        | Read::Rollout(key, _)
         | Read::ScalingEvents(key) => job(key, purpose(C::ReadJob)),
         Read::Allocs { namespace }
         | Read::Evals { namespace }
@@ -191,11 +193,28 @@ fn of_read(view: &Snapshot, query: &Query) -> Access {
 /// The rights that a write needs: all of them.
 fn of_op(view: &Snapshot, op: &Op) -> Vec<Access> {
     let job = |key: &JobKey, capability| Access::Namespace(key.namespace.clone(), capability);
+    let deregister = |op: &DeregisterJob| {
+        job(
+            &op.key,
+            if op.purge {
+                C::PurgeJob
+            } else {
+                C::DeregisterJob
+            },
+        )
+    };
     vec![match op {
         Op::RegisterJob(op) => return of_job(&op.job, C::RegisterJob),
         Op::PlanJob(op) => return of_job(&op.job, C::PlanJob),
-        Op::DeregisterJob { op, .. } if op.purge => job(&op.key, C::PurgeJob),
-        Op::DeregisterJob { op, .. } => job(&op.key, C::DeregisterJob),
+        Op::DeregisterJob { op, .. } => deregister(op),
+        Op::Multiregion(op) => match &**op {
+            MultiregionWrite::Register(op)
+            | MultiregionWrite::CheckCopy(op)
+            | MultiregionWrite::RegisterCopy(op, _) => return of_job(&op.job, C::RegisterJob),
+            MultiregionWrite::Deregister { op, .. }
+            | MultiregionWrite::DeregisterCopy { op, .. } => deregister(op),
+            MultiregionWrite::Unblock(id) => deployment(view, *id, C::UnblockDeployment),
+        },
         Op::EvaluateJob(op) => job(&op.key, C::EvaluateJob),
         Op::RevertJob(op) => job(&op.key, C::RevertJob),
         Op::SetJobStability(op) => job(&op.key, C::StableJob),
@@ -453,6 +472,7 @@ pub(super) fn visible(rights: &Rights, query: &Query, mut body: Body) -> Body {
         | Body::ScalingEvents(_)
         | Body::Quotas(_)
         | Body::Replicated(_)
+        | Body::Rollout(_)
         | Body::Acl(_) => {}
     }
     body

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::CallCtx;
 use crate::env::timeout;
-use crate::model::Caller;
 use crate::model::acl::{AclObjects, AclWrite};
 use crate::model::namespace::NamespaceWrite;
 use crate::model::sign_in::{SignInObjects, SignInWrite};
+use crate::model::{Caller, ClusterView};
 use crate::rpc::api::{ApiError, CallResponse, Op};
 use crate::server::Ctx;
 use crate::server::leader::LeaderTasks;

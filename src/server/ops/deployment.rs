@@ -1,4 +1,4 @@
-//! Deployments: fail, pause, resume, promote, set the health of allocations.
+//! Deployments: fail, pause, resume, unblock, promote, set the health of allocations.
 
 use std::sync::Arc;
 
@@ -6,9 +6,7 @@ use super::{CallCtx, stored_eval};
 use crate::model::deployment::description;
 use crate::model::operation::{PauseDeployment, PromoteDeployment, SetDeploymentHealth};
 use crate::model::plan::DeploymentUpdate;
-use crate::model::{
-    ClusterView, Deployment, DeploymentGroup, DeploymentId, DeploymentStatus, Evaluation,
-};
+use crate::model::{ClusterView, Deployment, DeploymentId, DeploymentStatus, Evaluation};
 use crate::rpc::api::{ApiError, CallResponse};
 use crate::server::leader::deployment_watcher::{self, deployment_eval, stable_version};
 use crate::state::{Applied, Change, Snapshot};
@@ -56,17 +54,13 @@ pub(super) async fn pause(
     let (view, PauseDeployment { id, pause }) = (call.ctx.snapshot(), op);
     let what = if pause { "pause" } else { "resume" };
     let deployment = active(&view, id, what)?;
-    let promotes_itself = |g: &DeploymentGroup| g.desired_canaries == 0 || g.auto_promote;
     let (status, text) = if pause {
         (DeploymentStatus::Paused, description::PAUSED)
-    } else if !deployment.needs_promotion() {
-        (DeploymentStatus::Running, description::RUNNING)
-    } else if deployment.groups.values().all(promotes_itself) {
-        let text = description::RUNNING_AUTO_PROMOTION;
-        (DeploymentStatus::Running, text)
     } else {
-        let text = description::RUNNING_NEEDS_PROMOTION;
-        (DeploymentStatus::Running, text)
+        (
+            DeploymentStatus::Running,
+            description::of_running(&deployment.groups),
+        )
     };
     let change = Change::UpdateDeployment {
         update: DeploymentUpdate {
@@ -78,6 +72,27 @@ pub(super) async fn pause(
         revert: None,
     };
     Ok(reply(&call.propose(change).await?, None))
+}
+
+pub(super) async fn unblock(
+    call: &CallCtx<'_>,
+    id: DeploymentId,
+) -> Result<CallResponse, ApiError> {
+    let deployment = call.ctx.snapshot().deployment(id);
+    let deployment =
+        deployment.ok_or_else(|| ApiError::Refused("deployment not found".to_string()))?;
+    if deployment.status != DeploymentStatus::Blocked {
+        let status = deployment.status.as_str();
+        return Err(ApiError::BadRequest(format!(
+            "can't unblock a {status} deployment"
+        )));
+    }
+    Ok(reply(
+        &call
+            .propose(deployment_watcher::succeed(&deployment))
+            .await?,
+        None,
+    ))
 }
 
 pub(super) async fn promote(

@@ -1,5 +1,7 @@
 //! Jobs: register, deregister, evaluate, revert.
 
+use uuid::Uuid;
+
 use super::{CallCtx, namespace, stored_eval, with_priority};
 use crate::model::job::JobSpec;
 use crate::model::operation::{
@@ -12,27 +14,20 @@ use crate::model::{
 use crate::rpc::api::{ApiError, CallResponse};
 use crate::state::{Applied, Change, ChangeResult, JobRegistration, Snapshot};
 
+/// `rollout`: see [`Job::rollout`].
 pub(super) async fn register(
     call: &CallCtx<'_>,
     op: RegisterJob,
+    rollout: Option<Uuid>,
 ) -> Result<CallResponse, ApiError> {
     let ctx = call.ctx;
-    let view = ctx.snapshot();
-    if view.scheduler_config().reject_job_registration {
-        return Err(ApiError::Refused(
-            "job registration disabled by scheduler configuration".into(),
-        ));
-    }
-    let mut spec = op.job;
-    if op.default_pool {
-        namespace::default_pool(&view, &mut spec);
-    }
+    let (spec, found) = admit(&ctx.snapshot(), op.job, op.default_pool, op.preserve_counts)?;
     let mut warnings = op.warnings;
-    warnings.extend(check(&view, &spec)?);
-    if op.preserve_counts {
-        keep_counts(&view, &mut spec);
-    }
-    let job = Job::new(spec, ctx.now());
+    warnings.extend(found);
+    let job = Job {
+        rollout,
+        ..Job::new(spec, ctx.now())
+    };
     let eval = Evaluation::pending(ctx.eval_id(), &job, EvalTrigger::JobRegister, ctx.now());
     let change = Change::RegisterJob(JobRegistration {
         eval: has_allocs(&job).then(|| Box::new(with_priority(eval, op.eval_priority))),
@@ -42,6 +37,28 @@ pub(super) async fn register(
     });
     let applied = call.propose(change).await?;
     Ok(registered(&applied, warnings))
+}
+
+/// The spec as it would be stored, and the warnings about it. The flags are those of [`RegisterJob`].
+pub(super) fn admit(
+    view: &Snapshot,
+    mut spec: JobSpec,
+    default_pool: bool,
+    preserve_counts: bool,
+) -> Result<(JobSpec, Vec<String>), ApiError> {
+    if view.scheduler_config().reject_job_registration {
+        return Err(ApiError::Refused(
+            "job registration disabled by scheduler configuration".into(),
+        ));
+    }
+    if default_pool {
+        namespace::default_pool(view, &mut spec);
+    }
+    let warnings = check(view, &spec)?;
+    if preserve_counts {
+        keep_counts(view, &mut spec);
+    }
+    Ok((spec, warnings))
 }
 
 /// Whether the scheduler places allocations of the job; otherwise it only launches other jobs.

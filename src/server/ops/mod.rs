@@ -18,6 +18,7 @@ mod introduction;
 mod job;
 mod job_list;
 mod launch;
+mod multiregion;
 mod namespace;
 mod node;
 mod node_identity;
@@ -40,6 +41,7 @@ use super::identity::load_key;
 use super::{Ctx, LeaderTasks, Server};
 use crate::consensus::ProposeError;
 use crate::env::timeout;
+use crate::model::multiregion::MultiregionWrite;
 use crate::model::{Caller, EvalId, Evaluation, Index, RequestId};
 use crate::rpc::api::{Api, ApiError, Call, CallResponse, Op, Query, QueryResponse};
 use crate::state::{Applied, Change, ChangeResult, Command};
@@ -103,6 +105,9 @@ fn first_response(op: &Op) -> Option<fn(&Applied) -> CallResponse> {
         | Op::PauseDeployment(_)
         | Op::PromoteDeployment(_)
         | Op::SetDeploymentHealth(_) => Some(|applied| deployment::reply(applied, None)),
+        Op::Multiregion(op) if matches!(**op, MultiregionWrite::Unblock(_)) => {
+            Some(|applied| deployment::reply(applied, None))
+        }
         Op::PurgeNode(_) => Some(node::reply),
         _ => None,
     }
@@ -114,7 +119,8 @@ async fn dispatch(
     op: Op,
 ) -> Result<CallResponse, ApiError> {
     match op {
-        Op::RegisterJob(op) => job::register(call, *op).await,
+        Op::RegisterJob(op) => job::register(call, *op, None).await,
+        Op::Multiregion(op) => Box::pin(multiregion::write(call, *op)).await,
         Op::PlanJob(op) => plan::dry_run(call, op).await,
         Op::DeregisterJob { op, eval_priority } => job::deregister(call, op, eval_priority).await,
         Op::EvaluateJob(op) => job::evaluate(call, op).await,

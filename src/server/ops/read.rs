@@ -27,6 +27,7 @@ use crate::server::Ctx;
 use crate::server::access::Rights;
 use crate::server::identity::load_key;
 use crate::server::leader::heartbeat::OpenPoll;
+use crate::server::leader::multiregion;
 use crate::server::leader::replication::replicated;
 use crate::state::tables::variable::StoredVariable;
 use crate::state::{Key, Snapshot, Table};
@@ -201,6 +202,7 @@ fn keys(read: &Read) -> Vec<Key> {
         Read::Replicated => [Table::Acl, Table::Namespaces, Table::Pools]
             .map(Key::Table)
             .into(),
+        Read::Rollout(key, _) => vec![Key::Job(key.clone()), Key::JobDeployments(key.clone())],
         Read::Namespaces => vec![Key::Table(Table::Namespaces)],
         Read::Quotas => vec![Key::Table(Table::Namespaces), Key::Table(Table::Allocs)],
     }
@@ -346,6 +348,7 @@ async fn body(
             return Err(ApiError::BadRequest("ACL support disabled".to_owned()));
         }
         Read::Replicated => Body::Replicated(Box::new(replicated(view, ctx.now()))),
+        Read::Rollout(key, id) => Body::Rollout(multiregion::progress(view, key, *id)),
         Read::Quotas => Body::Quotas(view.quotas()),
     })
 }

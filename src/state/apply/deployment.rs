@@ -75,8 +75,10 @@ impl Txn<'_> {
         if !deployment.status.is_active() {
             return;
         }
-        let resumed = deployment.status == DeploymentStatus::Paused
-            && update.status == DeploymentStatus::Running;
+        let resumed = matches!(
+            deployment.status,
+            DeploymentStatus::Paused | DeploymentStatus::Pending
+        ) && update.status == DeploymentStatus::Running;
         if resumed {
             extend_deadlines(&mut deployment, self.time);
         }

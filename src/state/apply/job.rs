@@ -1,6 +1,7 @@
 //! Jobs: register, deregister, set stability.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::{ApplyResult, Txn};
 use crate::model::job::JobSubmission;
@@ -48,7 +49,9 @@ impl Txn<'_> {
     ) -> bool {
         let old = self.t.jobs.row(key).cloned();
         let current = old.as_ref().and_then(|row| row.versions.first());
-        if current.is_some_and(|c| c.spec == job.spec && c.stop == job.stop) {
+        // A rollout has a version in each of its regions, also in those where nothing has changed.
+        let is_same = |c: &Arc<Job>| c.spec == job.spec && c.stop == job.stop;
+        if job.rollout.is_none() && current.is_some_and(is_same) {
             return false;
         }
         let mut next = job.clone();

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use crate::cli::api_config::GeneralFlags;
 use crate::cli::context::Ctx;
 use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::jobfile::{self, JobFileFlags};
+use crate::cli::http_client::{Client, escape};
+use crate::cli::jobfile::{self, JobFile, JobFileFlags};
 use crate::cli::output::{bold, table};
 use crate::cli::show::{diff, metrics};
 use crate::cli::{format, json, template};
@@ -51,13 +51,28 @@ pub struct PlanArgs {
 }
 
 pub fn plan(ctx: &mut Ctx, args: &PlanArgs) -> CommandResult {
-    dry_run(ctx, args).map_err(|error| error.code(ERROR))
+    dry_runs(ctx, args).map_err(|error| error.code(ERROR))
 }
 
-fn dry_run(ctx: &mut Ctx, args: &PlanArgs) -> CommandResult {
-    const ATTEMPT: &str = "Error during plan";
+/// One dry run for each region of the job.
+fn dry_runs(ctx: &mut Ctx, args: &PlanArgs) -> CommandResult {
     let file = jobfile::load(ctx, &args.file, &args.path)?;
     let client = ctx.client(&args.general)?;
+    if file.draft.regions().is_empty() {
+        return dry_run(ctx, args, &client, &file);
+    }
+    let mut worst = OK;
+    for region in file.draft.regions() {
+        if !args.json_output && args.template.is_none() {
+            ctx.println(bold(&format!("Region: \"{region}\"")));
+        }
+        worst = worst.max(dry_run(ctx, args, &client.in_region(region), &file)?);
+    }
+    Ok(worst)
+}
+
+fn dry_run(ctx: &mut Ctx, args: &PlanArgs, client: &Client, file: &JobFile) -> CommandResult {
+    const ATTEMPT: &str = "Error during plan";
     let request = JobPlanRequest {
         job: Some(file.draft.clone()),
         diff: args.diff.unwrap_or(true),
@@ -101,7 +116,10 @@ fn dry_run(ctx: &mut Ctx, args: &PlanArgs) -> CommandResult {
         ctx.println(preemptions(preempted));
         ctx.println("");
     }
-    ctx.println(check_index(&plan, args));
+    // The regions of a multiregion job each have their own index.
+    if file.draft.regions().is_empty() {
+        ctx.println(check_index(&plan, args));
+    }
     Ok(code)
 }
 

@@ -69,6 +69,9 @@ pub fn run(ctx: &mut Ctx, args: &RunArgs) -> CommandResult {
     };
     let page = hint::job_path(file.id(), namespace);
     let detached = args.monitor.detach || file.starts_later() || response.eval_id.is_empty();
+    if !detached && !file.draft.regions().is_empty() {
+        return monitor::regions(ctx, &client, &file, args.monitor.verbose);
+    }
     if !detached {
         hint::show(ctx, &client, "View this job", &page);
         ctx.err.println("");

@@ -17,7 +17,7 @@ pub struct StopArgs {
     /// Priority of the evaluation [default: the job's]
     #[arg(long, value_name = "PRIORITY", value_parser = values::number::<i64>)]
     eval_priority: Option<i64>,
-    /// Accepted for compatibility; has no effect
+    /// Stop a multiregion job in all its regions
     #[arg(long)]
     global: bool,
     /// Ignore the shutdown delays of groups and tasks

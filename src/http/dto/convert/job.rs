@@ -22,7 +22,10 @@ pub fn job_stub(job: &Job, summary: &api::JobSummary, meta: bool) -> JobListStub
         job_summary: job_summary(&job.key(), summary),
         meta: (meta && !spec.meta.is_empty()).then(|| spec.meta.clone()),
         modify_index: job.modify_index,
-        multiregion: None,
+        multiregion: spec
+            .multiregion
+            .as_deref()
+            .map(crate::http::dto::job::multiregion),
         name: spec.name.clone(),
         namespace: spec.namespace.to_string(),
         node_pool: spec.node_pool.clone(),

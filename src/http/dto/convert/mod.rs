@@ -75,7 +75,7 @@ pub fn deployment(deployment: &model::Deployment) -> Deployment {
         create_time: deployment.create_time.0,
         eval_priority: i64::from(deployment.eval_priority),
         id: deployment.id.to_string(),
-        is_multiregion: false,
+        is_multiregion: deployment.is_multiregion,
         job_create_index: deployment.job_create_index,
         job_id: deployment.job_id.to_string(),
         job_modify_index: deployment.job_modify_index,

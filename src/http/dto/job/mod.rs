@@ -11,6 +11,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::model;
+use crate::model::draft::{MultiregionDraft, MultiregionRegionDraft, MultiregionStrategyDraft};
+use crate::model::multiregion::{JobRegion, Multiregion};
 
 pub mod group;
 mod service;
@@ -44,7 +46,7 @@ serialize_only! {
         job_modify_index: u64,
         meta: StringMap<'a>,
         modify_index: u64,
-        multiregion: Unused,
+        multiregion: Option<MultiregionDraft>,
         name: &'a str,
         namespace: &'a str,
         node_pool: &'a str,
@@ -157,6 +159,7 @@ pub fn job(job: &model::Job) -> Job<'_> {
         job_modify_index: job.job_modify_index,
         meta: string_map(&spec.meta),
         modify_index: job.modify_index,
+        multiregion: spec.multiregion.as_deref().map(multiregion),
         name: &spec.name,
         namespace,
         node_pool: &spec.node_pool,
@@ -187,6 +190,24 @@ pub fn job(job: &model::Job) -> Job<'_> {
             tagged_time: tag.time.0,
         }),
         ..Job::default()
+    }
+}
+
+/// The JSON of the block `multiregion`, which is the same in requests and responses.
+pub fn multiregion(block: &Multiregion) -> MultiregionDraft {
+    let region = |region: &JobRegion| MultiregionRegionDraft {
+        name: Some(region.name.clone()),
+        count: Some(region.count.into()),
+        datacenters: strings(&region.datacenters).map(<[String]>::to_vec),
+        node_pool: Some(region.node_pool.clone()),
+        meta: string_map(&region.meta).cloned(),
+    };
+    MultiregionDraft {
+        strategy: Some(MultiregionStrategyDraft {
+            max_parallel: Some(block.max_parallel.into()),
+            on_failure: Some(block.on_failure.as_str().to_owned()),
+        }),
+        regions: list(&block.regions, region),
     }
 }
 
