@@ -26,8 +26,15 @@ pub struct Region {
 }
 
 impl Region {
-    /// Starts a region in the network `10.<number>.0.0`. Only its first server is told to join `global`.
+    /// [`boot`](Self::boot), and waits until it is ready.
     pub async fn start(cluster: &Cluster, name: &str, number: u8, servers: u8) -> Self {
+        let region = Self::boot(cluster, name, number, servers).await;
+        region.wait_until_ready().await;
+        region
+    }
+
+    /// Starts a region in the network `10.<number>.0.0`. Only its first server is told to join `global`.
+    pub async fn boot(cluster: &Cluster, name: &str, number: u8, servers: u8) -> Self {
         let ip = |n: u8| IpAddr::from([10, number, 0, n]);
         let invariants = InvariantChecker::new(cluster.trace.clone());
         let mut machines = Vec::new();
@@ -59,13 +66,16 @@ impl Region {
         }
         futures_util::future::join_all(machines.iter_mut().map(Machine::start)).await;
         let env = cluster.env.clone();
-        let region = Self { machines, env };
+        Self { machines, env }
+    }
+
+    /// Waits until all its nodes are ready, and the management token is accepted.
+    pub async fn wait_until_ready(&self) {
         let is_ready = |nodes: &Value| {
             let nodes = nodes.as_array().into_iter().flatten();
-            nodes.filter(|node| node["Status"] == "ready").count() == usize::from(servers)
+            nodes.filter(|node| node["Status"] == "ready").count() == self.machines.len()
         };
-        region.wait_for("/v1/nodes", is_ready).await;
-        region
+        self.wait_for("/v1/nodes", is_ready).await;
     }
 
     /// The http address of its last agent that runs.

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures_util::future::{join, join_all};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -270,7 +271,7 @@ impl Agent {
 /// Joins the addresses of `start_join`. At least one must respond.
 async fn join_once(joiner: &Joiner, addrs: &[String]) -> Result<(), BuildError> {
     let attempts = addrs.iter().map(|addr| joiner.join(addr));
-    let results = futures_util::future::join_all(attempts).await;
+    let results = join_all(attempts).await;
     let failures: Vec<_> = results.iter().filter_map(|r| r.as_ref().err()).collect();
     if addrs.is_empty() || failures.len() < addrs.len() || failures.iter().all(|e| e.is_own()) {
         return Ok(());
@@ -438,8 +439,15 @@ impl Builder {
         };
         let token = self.process.child_token();
         let (stop, regions) = (token.clone(), federation.clone());
+        let authoritative = self.config.acl.authoritative_region.clone();
+        let authoritative = authoritative.filter(|_| record.server.is_some());
+        let (seeker, addrs) = (joiner.clone(), self.config.join.clone());
         let run = async move {
-            let regions = stop.run_until_cancelled(regions.run(&*store));
+            let find = authoritative
+                .iter()
+                .map(|region| seeker.find_region(region, &addrs));
+            let regions = join(regions.run(&*store), join_all(find));
+            let regions = stop.run_until_cancelled(regions);
             tokio::join!(discovery.run(stop.clone()), regions);
         };
         Ok(Peers {

@@ -3,16 +3,21 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use crate::env::Env;
 use crate::federation::Federation;
 use crate::gossip::{Gossip, JoinRefusal, PushPullError};
 use crate::model::{MemberRecord, MemberStatus};
 use crate::rpc::{self, CallError, Pool};
 
-use super::config::{RPC_PORT, SERF_PORT};
+use super::config::{JoinConfig, RPC_PORT, SERF_PORT};
 
 /// The timeout for requesting an agent's members.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pause between two attempts to join the authoritative region.
+const REGION_RETRY: Duration = Duration::from_secs(5);
 
 /// Why joining an address failed. The message contains the address, and both agents if one refused.
 #[derive(Debug, thiserror::Error)]
@@ -115,6 +120,22 @@ impl Joiner {
             }
         }
         Err(last)
+    }
+
+    /// Tries the configured addresses until this server knows `region`. The search for members ends as
+    /// soon as the servers of its own region are found.
+    pub async fn find_region(&self, region: &str, join: &JoinConfig) {
+        while !join.retry.is_empty() {
+            self.env.clock.sleep(REGION_RETRY).await;
+            if self.federation.knows(region) {
+                return;
+            }
+            for result in join_all(join.retry.iter().map(|addr| self.join(addr))).await {
+                if let Err(error) = result {
+                    tracing::debug!(target: "agent", region, %error, "could not join yet");
+                }
+            }
+        }
     }
 
     async fn resolve(&self, addr: &str) -> Result<Vec<SocketAddr>, JoinError> {

@@ -115,6 +115,11 @@ impl Federation {
         self.inner.directory.lock().names()
     }
 
+    /// Whether this server has joined a region.
+    pub fn knows(&self, region: &str) -> bool {
+        self.other_regions().iter().any(|name| name == region)
+    }
+
     /// The servers of all other regions. A client asks one of its own servers, and knows of none if
     /// that fails.
     pub async fn other_servers(&self) -> Vec<Member> {

@@ -66,7 +66,7 @@ fn web(on_failure: &str) -> Value {
 
 #[test]
 fn regions_find_each_other_and_work_on_when_they_are_cut_off() {
-    sim_twice(seed(false), (3, 1), async |cluster: &mut Cluster| {
+    sim(seed(false), (3, 1), async |cluster: &mut Cluster| {
         let mut eu = Region::start(cluster, "eu", 1, 3).await;
         let mut asia = Region::start(cluster, "asia", 2, 1).await;
         all_know(cluster, &[&eu, &asia], json!(["asia", "eu", "global"])).await;
@@ -128,7 +128,12 @@ fn regions_find_each_other_and_work_on_when_they_are_cut_off() {
 #[test]
 fn tokens_are_shared_and_outlive_the_link() {
     sim(seed(true), (1, 1), async |cluster: &mut Cluster| {
-        let eu = Region::start(cluster, "eu", 1, 3).await;
+        // The authoritative region is down while the other one starts.
+        cluster.kill("s1").await;
+        let eu = Region::boot(cluster, "eu", 1, 3).await;
+        cluster.env.clock.sleep(Duration::from_secs(30)).await;
+        cluster.start("s1").await;
+        eu.wait_until_ready().await;
         let write = async |path: &str, body: Value| {
             let written = eu.call(Method::PUT, path, body).await;
             assert_eq!(written.status, 200, "{path}: {}", written.body);

@@ -24,10 +24,7 @@ pub(super) fn region_for<'a>(ctx: &'a Ctx, caller: &Caller, op: &Op) -> Option<&
         return None;
     }
     // A cluster with its own first token stays on its own until it has joined that region.
-    let known = ctx
-        .federation()
-        .map(|federation| federation.other_regions());
-    let has_joined = known.is_ok_and(|known| known.iter().any(|name| name == region));
+    let has_joined = ctx.federation().is_ok_and(|others| others.knows(region));
     (has_joined || view.acl().bootstrapped == 0).then_some(region)
 }
 
