@@ -187,7 +187,7 @@ fn clusters<'a>(servers: impl IntoIterator<Item = &'a Member>) -> BTreeSet<Uuid>
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::model::{Level, MemberRecord, ServerRole};
 
@@ -196,7 +196,7 @@ mod tests {
     }
 
     /// Servers 10 to 19 are one cluster, 20 to 29 another one, and so on.
-    fn server(region: &str, number: u8) -> Member {
+    pub(in crate::federation) fn server(region: &str, number: u8) -> Member {
         let record = MemberRecord {
             id: Uuid::from_u128(number.into()),
             name: format!("s{number}"),

@@ -152,3 +152,59 @@ impl Federation {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::watch;
+    use tokio_util::sync::CancellationToken;
+
+    use super::super::directory::tests::server;
+    use super::*;
+    use crate::env::sim::SimWorld;
+    use crate::rpc::{ClusterToken, Pool, handshake};
+
+    /// Whether a server of `us` hands the tunnel of such a peer to its HTTP server.
+    async fn is_served(role: PeerRole, region: &str, from_client: bool) -> bool {
+        let (env, own) = (SimWorld::new(1).env("s"), server("us", 10).record);
+        let (token, addr) = (ClusterToken::default(), own.rpc_addr);
+        let pool = Pool::new(env.clone(), token.clone(), CancellationToken::new());
+        let peers = (
+            watch::Sender::default().subscribe(),
+            watch::Sender::default().subscribe(),
+        );
+        let federation = Federation::new(env.clone(), pool, own, peers, Vec::new());
+        let (near, far) = tokio::io::duplex(4096);
+        let (near, far) = tokio::join!(
+            handshake::connect(&env, Box::new(near), ConnKind::Tunnel, &token),
+            handshake::accept(&env, Box::new(far), None, |_| Ok(())),
+        );
+        let (mut near, (far, ())) = (near.unwrap(), far.unwrap());
+        let region = region.to_owned();
+        near.send(
+            "request",
+            &TunnelOpen {
+                region,
+                from_client,
+            },
+        )
+        .await
+        .unwrap();
+        let (http, mut accepted) = mpsc::channel(1);
+        federation
+            .accept_tunnel(far, (addr, role), &http)
+            .await
+            .unwrap();
+        let opened: TunnelOpened = near.receive("response").await.unwrap();
+        assert_eq!(opened.is_ok(), accepted.try_recv().is_ok());
+        opened.is_ok()
+    }
+
+    /// The http port of a server may be closed to its clients.
+    #[tokio::test(start_paused = true)]
+    async fn a_client_does_not_reach_the_http_api_of_its_own_server() {
+        assert!(is_served(PeerRole::Server, "us", false).await);
+        assert!(!is_served(PeerRole::Server, "eu", false).await);
+        assert!(!is_served(PeerRole::Client, "us", false).await);
+        assert!(!is_served(PeerRole::Client, "us", true).await);
+    }
+}

@@ -112,6 +112,37 @@ async fn a_certificate_decides_what_its_agent_may_do() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_servers_of_other_regions_connect_and_only_as_such() {
+    let authority = TestAuthority::new();
+    let of = |name| Some(config(&authority, name));
+    let (server, client) = ("server.mars.nomad", "client.mars.nomad");
+    assert_eq!(
+        call(of(server), of(SERVER), ConnKind::Region).await,
+        "Server"
+    );
+    assert_eq!(
+        call(of(CLIENT), of(SERVER), ConnKind::Region).await,
+        "Client"
+    );
+    for (ours, theirs, kind) in [
+        (server, SERVER, ConnKind::Raft),
+        (server, SERVER, ConnKind::Agent),
+        (server, CLIENT, ConnKind::Node),
+        (client, SERVER, ConnKind::Region),
+        (SERVER, client, ConnKind::Region),
+    ] {
+        // It does not check whom it connects to, so only the accepting end can refuse.
+        let region = Some("global".to_owned()).filter(|_| ours == SERVER);
+        let ours = of(ours).map(|config| RpcTlsConfig { region, ..config });
+        let text = call(ours, of(theirs), kind).await;
+        assert!(
+            text.contains("neither for server.global.nomad"),
+            "{kind:?}: {text}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn errors_name_the_cause() {
     let (authority, foreign) = (TestAuthority::new(), TestAuthority::new());
     let ours = || Some(config(&authority, SERVER));
