@@ -24,7 +24,11 @@ pub(super) fn eval(expr: &Expr, scope: &Scope<'_>) -> Result<bool, FilterError> 
             Some(value) => eval_test(value, test, path),
             None => Ok(matches!(
                 test,
-                Test::NotEqual(_) | Test::NotContains(_) | Test::NotMatches(_) | Test::Empty
+                Test::NotEqual(_)
+                    | Test::NotContains(_)
+                    | Test::NotMatches(_)
+                    | Test::Empty
+                    | Test::Nil
             )),
         },
         Expr::Each(each) => eval_each(each, scope),
@@ -90,7 +94,8 @@ fn find<'a>(scope: &'a Scope<'_>, path: &[String]) -> Result<Option<&'a Value>, 
         }
     };
     for part in rest {
-        match value.get(part) {
+        let item = || value.get(part.parse::<usize>().ok()?);
+        match value.get(part).or_else(item) {
             Some(inner) => value = inner,
             None => return Ok(None),
         }
@@ -106,6 +111,8 @@ fn eval_test(value: &Value, test: &Test, path: &[String]) -> Result<bool, Filter
         Test::NotContains(wanted) => contains(value, wanted, path).map(|has| !has),
         Test::Matches(pattern) => text_of(value, path).map(|t| pattern.is_match(t)),
         Test::NotMatches(pattern) => text_of(value, path).map(|t| !pattern.is_match(t)),
+        Test::Nil => Ok(value.is_null()),
+        Test::NotNil => Ok(!value.is_null()),
         Test::Empty => is_empty(value, path),
         Test::NotEmpty => is_empty(value, path).map(|empty| !empty),
     }

@@ -2,7 +2,8 @@
 //! `Status == "running" and "v1" in Tags`.
 //!
 //! [`Filter::parse`] parses the expression once; [`Filter::matches`] applies it to the JSON of an
-//! object. Fields are selected by their JSON keys. An unknown key is an error at the first level,
+//! object. Fields are selected by their JSON keys (`Meta.team`, `Meta["team"]`), or by a JSON
+//! pointer (`"/Meta/team"`). An unknown key is an error at the first level,
 //! and matches nothing below it.
 
 mod eval;
@@ -51,6 +52,8 @@ enum Test {
     NotMatches(regex::Regex),
     Empty,
     NotEmpty,
+    Nil,
+    NotNil,
 }
 
 impl PartialEq for Test {
@@ -84,7 +87,7 @@ mod tests {
     fn check(filter: &str, expected: bool) {
         let object = json!({
             "ID": "web", "Status": "running", "Priority": 50, "Stop": false, "Note": "",
-            "Datacenters": ["dc1", "dc2"], "Meta": {"team": "a.b", "x.y": "z"}, "None": null,
+            "Datacenters": ["dc1", "dc2"], "Meta": {"team": "a.b", "x.y": "z", "a/b~": "c"}, "None": null,
             "Drivers": {"docker": {"Healthy": true}},
         });
         let got = Filter::parse(filter)
@@ -124,6 +127,33 @@ mod tests {
         check("Note is empty", true);
         check("Datacenters is not empty", true);
         check("None is empty", true);
+    }
+
+    #[test]
+    fn nil_is_not_the_same_as_empty() {
+        check("None is nil", true);
+        check("Left is nil and Meta.none is nil", true);
+        check("Note is nil", false);
+        check("Drivers is not nil", true);
+        check("Drivers.qemu is not nil", false);
+    }
+
+    #[test]
+    fn fields_can_be_json_pointers_and_items_of_lists() {
+        check(r#""/Meta/x.y" == z"#, true);
+        check(r#""dc2" in "/Datacenters""#, true);
+        check(r#"any "/Datacenters" as dc { dc == dc2 }"#, true);
+        check(r#""/Meta/a~1b~0" == c"#, true);
+        check("Datacenters.1 == dc2", true);
+        check(r#""/Datacenters/0" == dc2"#, false);
+        check(r#""/var" in Status"#, false);
+    }
+
+    #[test]
+    fn a_value_without_quotes_may_have_dots() {
+        check("Meta.team == a.b", true);
+        check("Priority == 50.0", true);
+        check("Status != 10.0.0.1", true);
     }
 
     #[test]

@@ -186,7 +186,11 @@ impl Parser<'_> {
     fn begins_each(&self) -> bool {
         let operators = ["in", "not", "is", "contains", "matches"];
         matches!(self.peek(), Token::Word(w) if w == "any" || w == "all")
-            && matches!(self.tokens.get(self.at + 1), Some((Token::Word(w), _)) if !operators.contains(&w.as_str()))
+            && match self.tokens.get(self.at + 1) {
+                Some((Token::Word(word), _)) => !operators.contains(&word.as_str()),
+                Some((Token::Text(_), _)) => true,
+                _ => false,
+            }
     }
 
     /// Parses `any field as name { … }`.
@@ -232,19 +236,24 @@ impl Parser<'_> {
 
     /// Parses `field test` or `value in field`.
     fn matching(&mut self) -> Result<Expr, FilterError> {
-        if let Token::Text(value) = self.peek().clone() {
+        if let Token::Text(value) = self.peek().clone()
+            && (!value.starts_with('/') || self.is_membership_at(self.at + 1))
+        {
             self.next();
             return self.membership(value);
         }
         let field = self.field()?;
-        if matches!(self.peek(), Token::Word(w) if w == "in")
-            || (matches!(self.peek(), Token::Word(w) if w == "not")
-                && matches!(self.tokens.get(self.at + 1), Some((Token::Word(w), _)) if w == "in"))
-        {
+        if self.is_membership_at(self.at) {
             return self.membership(field.join("."));
         }
         let test = self.test()?;
         Ok(Expr::Match(field, test))
+    }
+
+    /// Whether the tokens from this position on are `in` or `not in`.
+    fn is_membership_at(&self, at: usize) -> bool {
+        let is = |at, word| matches!(self.tokens.get(at), Some((Token::Word(w), _)) if w == word);
+        is(at, "in") || (is(at, "not") && is(at + 1, "in"))
     }
 
     fn membership(&mut self, value: String) -> Result<Expr, FilterError> {
@@ -262,6 +271,13 @@ impl Parser<'_> {
     }
 
     fn field(&mut self) -> Result<Vec<String>, FilterError> {
+        if let Token::Text(text) = self.peek().clone()
+            && let Some(pointer) = text.strip_prefix('/')
+        {
+            self.next();
+            let unescape = |part: &str| part.replace("~1", "/").replace("~0", "~");
+            return Ok(pointer.split('/').map(unescape).collect());
+        }
         let Token::Word(first) = self.peek().clone() else {
             return Err(self.expected("a field or a value"));
         };
@@ -298,8 +314,11 @@ impl Parser<'_> {
         }
         if self.accept_word("is") {
             let negated = self.accept_word("not");
+            if self.accept_word("nil") {
+                return Ok(if negated { Test::NotNil } else { Test::Nil });
+            }
             if !self.accept_word("empty") {
-                return Err(self.expected("`empty`"));
+                return Err(self.expected("`empty` or `nil`"));
             }
             return Ok(if negated { Test::NotEmpty } else { Test::Empty });
         }
@@ -326,21 +345,15 @@ impl Parser<'_> {
         Err(self.expected("`==`, `!=`, `is`, `in`, `contains` or `matches`"))
     }
 
-    /// Parses a quoted string, a word or a number.
+    /// Parses a quoted string, or words with dots between them, such as a number.
     fn value(&mut self) -> Result<String, FilterError> {
-        let value = match self.peek().clone() {
-            Token::Text(text) => text,
-            Token::Word(word) => word,
-            Token::Symbol(_) | Token::End => return Err(self.expected("a value")),
-        };
-        self.next();
-        let is_integer = value.bytes().all(|b| b.is_ascii_digit() || b == b'-');
-        if is_integer && self.accept_symbol(".") {
-            let Token::Word(fraction) = self.next() else {
-                return Err(self.expected("digits after `.`"));
-            };
-            return Ok(format!("{value}.{fraction}"));
+        match self.peek().clone() {
+            Token::Text(text) => {
+                self.next();
+                Ok(text)
+            }
+            Token::Word(_) => Ok(self.field()?.join(".")),
+            Token::Symbol(_) | Token::End => Err(self.expected("a value")),
         }
-        Ok(value)
     }
 }
