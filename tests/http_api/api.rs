@@ -690,6 +690,9 @@ async fn version_diffs_are_returned() {
             .await;
         let diffs = response.json()["Diffs"].clone();
         let field = |diff: &Value| {
+            if diff["Type"] == "None" {
+                return "none".to_owned();
+            }
             let fields = diff["Fields"].as_array().unwrap();
             let field = fields.iter().find(|f| f["Name"] == "Priority").unwrap();
             format!(
@@ -706,7 +709,8 @@ async fn version_diffs_are_returned() {
             .collect::<Vec<_>>()
     };
     assert_eq!(changes("").await, ["60-70", "50-60"]);
-    assert_eq!(changes("&diff_version=0").await, ["50-70", "50-60"]);
+    assert_eq!(changes("&diff_version=0").await, ["50-70", "50-60", "none"]);
+    assert_eq!(changes("&diff_version=1").await, ["60-70", "none", "60-50"]);
     assert_eq!(
         server
             .get("/v1/job/web/versions?diffs=true&diff_version=9")

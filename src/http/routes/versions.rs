@@ -78,8 +78,8 @@ fn version_diffs(versions: &[Arc<Job>], base: Option<&Arc<Job>>) -> Vec<JobDiff>
         let pairs = versions.windows(2);
         return pairs.map(|pair| diff(&pair[1], &pair[0])).collect();
     };
-    let others = versions.iter().filter(|job| job.version != base.version);
-    others.map(|job| diff(base, job)).collect()
+    // Also for the base itself: clients find the difference of a version by its position.
+    versions.iter().map(|job| diff(base, job)).collect()
 }
 
 /// `/v1/job/<id>/versions/<name>/tag`; the key still has the end of the path.
