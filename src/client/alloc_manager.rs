@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -29,6 +30,8 @@ pub struct AllocManager {
     /// Locked while the oldest ones are deleted. If many allocations end at once, each would
     /// otherwise delete the same ones.
     collecting: Arc<tokio::sync::Mutex<()>>,
+    /// Set by [`remove_all`](Self::remove_all), and read while `runners` is locked.
+    is_closed: Arc<AtomicBool>,
 }
 
 #[derive(Clone)]
@@ -57,6 +60,7 @@ impl AllocManager {
             runners: Arc::default(),
             finished_max: usize::try_from(finished_max).unwrap_or(usize::MAX),
             collecting: Arc::default(),
+            is_closed: Arc::default(),
         }
     }
 
@@ -161,7 +165,13 @@ impl AllocManager {
             network: runner.network.clone(),
             confirmed,
         };
-        self.runners.lock().insert(handle.alloc.id, handle);
+        {
+            let mut runners = self.runners.lock();
+            if self.is_closed.load(Ordering::SeqCst) {
+                return;
+            }
+            runners.insert(handle.alloc.id, handle);
+        }
         self.tasks.spawn(name, async move {
             runner.run(inbox, prepared).await;
             manager.collect_oldest().await;
@@ -261,8 +271,10 @@ impl AllocManager {
         });
     }
 
-    /// Stops all allocations and deletes everything about them.
+    /// Stops all allocations and deletes everything about them. None is started afterwards: nobody
+    /// would stop it.
     pub async fn remove_all(&self) {
+        self.is_closed.store(true, Ordering::SeqCst);
         let ids: Vec<_> = self.runners.lock().keys().copied().collect();
         for id in &ids {
             self.send(*id, AllocCommand::Stop);

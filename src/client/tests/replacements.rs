@@ -85,3 +85,14 @@ async fn a_replacement_waits_for_its_predecessor_after_a_restart_of_the_agent() 
     let state = servers.state.lock();
     assert!(is(old.id, AllocClientStatus::Complete)(&state));
 }
+
+/// The servers may replace the allocations that an agent removes before it ends.
+#[tokio::test(start_paused = true)]
+async fn nothing_starts_once_all_allocations_are_being_removed() {
+    let node = TestNode::new(1);
+    let (client, _token) = node.start_client().await;
+    client.allocs.remove_all().await;
+    let late = alloc(1, "service", json!({}));
+    client.allocs.start(Arc::new(late.clone()));
+    assert!(client.allocs.state(late.id).is_none());
+}
