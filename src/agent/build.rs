@@ -521,6 +521,7 @@ impl Builder {
             secure: self.tls.rpc.clone().filter(|_| self.config.secure),
             servers: peers.servers.clone(),
             consensus: server.map(|s| s.consensus.clone()),
+            server: server.map(|s| s.server.clone()),
             reloads: self.reloads.clone(),
             client: client.cloned(),
         };

@@ -15,13 +15,16 @@ use crate::consensus::{Consensus, Role};
 use crate::env::{Env, LogRing, Metrics};
 use crate::federation::Federation;
 use crate::gossip::{Gossip, GossipError};
+use crate::model::workers::{WorkerConfig, WorkerStatus};
 use crate::model::{Member, MemberStatus, Members};
 use crate::rpc::{
-    self, AgentApi, AgentError, AgentInfo, Health, KeyringOp, KeyringReport, MemberTls, Pool,
-    RpcTls,
+    self, AgentApi, AgentError, AgentInfo, Health, Inspection, KeyringOp, KeyringReport, LogFrames,
+    MemberTls, NodeError, Pool, RpcTls,
 };
+use crate::server::Server;
 
 use super::config::{Addrs, Config};
+use super::inspect::Inspector;
 use super::join::Joiner;
 use super::keys::AgentKeys;
 use super::reload::ReloadRequests;
@@ -38,6 +41,7 @@ pub struct LocalAgent {
     info: Arc<AgentInfo>,
     components: Components,
     members: watch::Receiver<Members>,
+    inspector: Inspector,
 }
 
 /// The parts of the agent that requests need.
@@ -56,6 +60,7 @@ pub(super) struct Components {
     pub servers: watch::Receiver<Vec<SocketAddr>>,
     /// `None` if the agent is not a server.
     pub consensus: Option<Consensus>,
+    pub server: Option<Server>,
     pub client: Option<Client>,
     pub reloads: ReloadRequests,
 }
@@ -97,8 +102,19 @@ impl LocalAgent {
             authority: components.secure.as_ref().and_then(RpcTls::authority),
             acl_enabled: config.acl.enabled,
             vault_enabled: config.vault.is_some(),
+            debug_enabled: config.debug_enabled,
+        };
+        let inspector = Inspector {
+            env: components.env.clone(),
+            id: match info.node_id {
+                Some(node) if !info.server => node.to_string(),
+                Some(_) | None => format!("{}.{}", info.name, info.region),
+            },
+            data_dir: components.data_dir.clone(),
+            log_file: config.log_file.as_ref().map(|file| file.path.clone()),
         };
         Self {
+            inspector,
             info: Arc::new(info),
             members: components.gossip.members(),
             components,
@@ -455,5 +471,19 @@ impl AgentApi for LocalAgent {
 
     fn logs(&self) -> &LogRing {
         &self.components.env.logs
+    }
+
+    fn inspect(&self, what: Inspection) -> BoxFuture<'_, Result<LogFrames, NodeError>> {
+        self.inspector.inspect(what).boxed()
+    }
+
+    fn workers(&self) -> Option<WorkerStatus> {
+        self.components.server.as_ref().map(Server::workers)
+    }
+
+    fn set_workers(&self, config: WorkerConfig) -> Result<(), AgentError> {
+        let server = self.components.server.as_ref();
+        server.ok_or(AgentError::NotServer)?.set_workers(config);
+        Ok(())
     }
 }

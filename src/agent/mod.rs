@@ -18,6 +18,7 @@ pub mod command;
 pub mod config;
 mod dirs;
 mod ingress;
+mod inspect;
 mod join;
 mod keys;
 mod local_agent;

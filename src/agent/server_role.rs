@@ -27,6 +27,7 @@ const ACL_RESET_FILE: &str = "acl-bootstrap-reset";
 /// A running server.
 pub(super) struct RunningServer {
     pub(super) consensus: Consensus,
+    pub(super) server: Server,
     /// Serves requests itself, or returns the leader's address.
     pub(super) own: Arc<dyn Api>,
     /// Forwards requests to the leader if necessary.
@@ -134,10 +135,11 @@ impl Replica {
         let run = server.clone().run(token.clone());
         let running = Subsystem::start("server", token, process, run);
         let leaders = server.leader_watch();
-        let own: Arc<dyn Api> = Arc::new(server);
+        let own: Arc<dyn Api> = Arc::new(server.clone());
         let forwarding = ForwardingApi::new(env.clone(), self.pool, own.clone(), leaders);
         RunningServer {
             consensus: self.consensus,
+            server,
             own,
             forwarding: Arc::new(forwarding),
             root_keys: Arc::new(self.keystore),

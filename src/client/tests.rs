@@ -217,6 +217,14 @@ impl Nodes for OtherNode {
         Box::pin(async { Err(crate::rpc::NodeError::NoPath) })
     }
 
+    fn inspect(
+        &self,
+        _: std::net::SocketAddr,
+        _: crate::rpc::InspectionOpen,
+    ) -> BoxFuture<'_, Result<crate::rpc::node::FrameStream, crate::rpc::NodeError>> {
+        Box::pin(async { Err(crate::rpc::NodeError::NoPath) })
+    }
+
     fn node(&self, _id: NodeId, _rpc_addr: std::net::SocketAddr) -> Arc<dyn NodeApi> {
         Arc::new(
             self.0

@@ -140,6 +140,7 @@ impl AsyncRuntime for Tokio {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
+        let future = crate::env::task_list::listed("openraft".into(), future);
         match SLOWDOWN.try_with(Clone::clone) {
             Ok(slowdown) => process::start(slowdown.scope(future)),
             Err(_) => process::start(future),

@@ -21,6 +21,7 @@ pub mod http1;
 pub mod log;
 pub mod metrics;
 mod net;
+pub mod pprof;
 pub mod process;
 pub mod prometheus;
 pub mod real;
@@ -28,6 +29,7 @@ mod runtime;
 pub mod sim;
 pub mod store;
 mod task;
+pub mod task_list;
 pub mod tls;
 
 use std::{net::IpAddr, sync::Arc};

@@ -14,6 +14,7 @@ use futures_util::{FutureExt, TryFutureExt};
 use tokio::task::JoinHandle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+use super::task_list::{Listing, listed};
 use super::{Runtime, process::start};
 
 /// A task's name, for logs.
@@ -140,7 +141,8 @@ pub async fn blocking<T: Send + 'static>(
     let name = name.into();
     let inner = name.clone();
     let run = move || {
-        std::panic::catch_unwind(AssertUnwindSafe(work))
+        let listing = Listing::new(inner.clone());
+        std::panic::catch_unwind(AssertUnwindSafe(|| listing.step(work)))
             .map_err(|panic| panic_error(inner, &*panic))
     };
     tokio::task::spawn_blocking(run)
@@ -148,14 +150,15 @@ pub async fn blocking<T: Send + 'static>(
         .unwrap_or_else(|_| Err(TaskError::Dropped { name }))
 }
 
-/// Turns a panic of `future` into an error.
+/// Lists `future` as a task, and turns its panic into an error.
 ///
-/// Made of combinators, because an `async` block around a future doubles its size.
+/// The future is boxed first: without optimisation, each wrapper around it would copy it on the
+/// stack, and some are large enough to overflow that.
 fn catch_panics<T>(
     name: Name,
     future: impl Future<Output = T>,
 ) -> impl Future<Output = Result<T, TaskError>> {
-    AssertUnwindSafe(future)
+    AssertUnwindSafe(listed(name.clone(), Box::pin(future)))
         .catch_unwind()
         .map_err(|panic| panic_error(name, &*panic))
 }
@@ -305,15 +308,14 @@ mod tests {
     }
 
     #[test]
-    fn a_task_is_not_much_larger_than_its_future() {
+    fn the_wrappers_of_a_task_do_not_contain_its_future() {
         let future = async {
             let held = [1_u8; 4096];
             tokio::task::yield_now().await;
             held.len()
         };
-        let alone = size_of_val(&future);
         let task = size_of_val(&catch_panics("big".into(), future));
-        assert!(task < alone + 256, "{alone} became {task}");
+        assert!(task < 256, "{task}");
     }
 
     #[tokio::test]

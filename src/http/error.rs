@@ -160,6 +160,7 @@ impl From<NodeError> for HttpError {
         let status = match &error {
             NodeError::NotFound(_) | NodeError::NoPath => StatusCode::NOT_FOUND,
             NodeError::BadRequest(_) => StatusCode::BAD_REQUEST,
+            NodeError::Denied(_) => StatusCode::FORBIDDEN,
             NodeError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(status, error.to_string())

@@ -80,6 +80,7 @@ pub mod version_tag;
 pub mod view;
 pub mod volume;
 pub mod why;
+pub mod workers;
 
 pub use access::{Access, Caller, Capability, Jwt, Purpose, Secret};
 pub use action::Action;

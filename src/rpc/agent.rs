@@ -7,8 +7,10 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use super::{Inspection, LogFrames, NodeError};
 use crate::env::{LogRing, Metrics};
 use crate::model::address::IpRange;
+use crate::model::workers::{WorkerConfig, WorkerStatus};
 use crate::model::{Members, NodeId};
 
 /// One agent. `http` uses the one in its process, and reaches others over the pool.
@@ -46,6 +48,12 @@ pub trait AgentApi: Send + Sync {
     fn reload(&self) -> BoxFuture<'_, Result<(), AgentError>>;
     /// The recent and future log lines, for `monitor`.
     fn logs(&self) -> &LogRing;
+    /// Responds to an inspection. The right to it must have been checked.
+    fn inspect(&self, what: Inspection) -> BoxFuture<'_, Result<LogFrames, NodeError>>;
+    /// The scheduler workers; `None` if the agent is not a server.
+    fn workers(&self) -> Option<WorkerStatus>;
+    /// Changes the scheduler workers until the agent restarts.
+    fn set_workers(&self, config: WorkerConfig) -> Result<(), AgentError>;
 }
 
 /// An agent's identity and configuration.
@@ -92,6 +100,8 @@ pub struct AgentInfo {
     pub acl_enabled: bool,
     /// Whether tasks use Vault.
     pub vault_enabled: bool,
+    /// Whether it may be profiled although access is not controlled.
+    pub debug_enabled: bool,
 }
 
 /// An operation on the gossip encryption keys. Append only.

@@ -59,7 +59,7 @@ impl LogOpen {
     }
 }
 
-/// Serves the streams of an agent: its log, and those of its client.
+/// Serves the streams of an agent: its log, inspections, and those of its client.
 pub struct AgentStreams {
     pub agent: Arc<dyn AgentApi>,
     /// The cluster, without any rights of the agent itself.
@@ -91,6 +91,12 @@ impl StreamService for AgentStreams {
                     Ok(frames) => send_frames(frames, raw).await,
                     Err(error) => refuse(raw, error).await,
                 },
+                (Ok(StreamRequest::Inspect(open)), _) => {
+                    match open.frames(&*self.agent, &*self.api).await {
+                        Ok(frames) => send_frames(frames, raw).await,
+                        Err(error) => refuse(raw, error).await,
+                    }
+                }
                 (_, Some(client)) => client.open(request, raw).await,
                 (_, None) => refuse(raw, NodeError::NoPath).await,
             }

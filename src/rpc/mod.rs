@@ -15,6 +15,7 @@ mod conn_limiter;
 pub mod frame;
 mod gateway;
 pub mod handshake;
+mod inspection;
 mod join;
 pub mod node;
 pub mod pool;
@@ -46,6 +47,7 @@ pub use caller_api::CallerApi;
 pub use conn_limiter::{ConnLimiter, ConnPermit};
 pub use gateway::{Gateway, gateways};
 pub use handshake::{ClusterToken, ConnKind, Tokens};
+pub use inspection::{Inspection, InspectionOpen};
 pub use join::{
     JOIN_PROTOCOL, JoinApi, JoinCaller, JoinRequest, JoinResponse, Membership, request_join,
 };

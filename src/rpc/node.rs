@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-use super::LogOpen;
+use super::{InspectionOpen, LogOpen};
 use crate::env::alloc_fs::TreeEntry;
 use crate::model::connect::MeshService;
 use crate::model::level::{UnitSince, VariantSince};
@@ -42,6 +42,12 @@ pub trait Nodes: Send + Sync {
         &self,
         rpc_addr: SocketAddr,
         open: LogOpen,
+    ) -> BoxFuture<'_, Result<FrameStream, NodeError>>;
+    /// Inspects another agent, which need not be a client.
+    fn inspect(
+        &self,
+        rpc_addr: SocketAddr,
+        open: InspectionOpen,
     ) -> BoxFuture<'_, Result<FrameStream, NodeError>>;
 }
 
@@ -361,4 +367,7 @@ pub enum NodeError {
     /// The node cannot be reached.
     #[error("No path to node")]
     NoPath,
+    /// HTTP 403.
+    #[error("{0}")]
+    Denied(#[serde(with = "VariantSince::<5>")] String),
 }

@@ -12,6 +12,7 @@ use super::{
     call_error::CallError,
     codec,
     handshake::ConnKind,
+    inspection::InspectionOpen,
     node::{
         ExecInput, ExecOpen, ExecOutput, ExecStream, FrameStream, NodeApi, NodeError, NodeRequest,
         NodeResponse, Nodes, StreamOpen,
@@ -65,6 +66,15 @@ impl Nodes for RemoteNodes {
     ) -> BoxFuture<'_, Result<FrameStream, NodeError>> {
         let agent = RemoteNode::new(self.pool.clone(), rpc_addr, self.streams.clone());
         async move { agent.frames(StreamRequest::Log(open)).await }.boxed()
+    }
+
+    fn inspect(
+        &self,
+        rpc_addr: SocketAddr,
+        open: InspectionOpen,
+    ) -> BoxFuture<'_, Result<FrameStream, NodeError>> {
+        let agent = RemoteNode::new(self.pool.clone(), rpc_addr, self.streams.clone());
+        async move { agent.frames(StreamRequest::Inspect(open)).await }.boxed()
     }
 
     fn node(&self, id: NodeId, rpc_addr: SocketAddr) -> Arc<dyn NodeApi> {

@@ -189,7 +189,9 @@ impl StreamService for NodeService {
                     Ok(exec) => run_exec(exec, raw).await,
                     Err(error) => refuse(raw, error).await,
                 },
-                Ok(StreamRequest::Log(_)) => refuse(raw, NodeError::NoPath).await,
+                Ok(StreamRequest::Log(_) | StreamRequest::Inspect(_)) => {
+                    refuse(raw, NodeError::NoPath).await
+                }
                 Err(Reject(reason)) => refuse(raw, NodeError::BadRequest(reason)).await,
             }
         }

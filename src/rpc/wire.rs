@@ -8,6 +8,7 @@ use super::{
     agent::{AgentError, KeyringOp},
     agent_log::LogOpen,
     api::{ApiError, Call, CallResponse, Query, QueryResponse},
+    inspection::InspectionOpen,
     node::{ExecOpen, NodeError, StreamOpen},
 };
 use crate::model::Member;
@@ -62,6 +63,7 @@ pub enum StreamRequest {
     Files(StreamOpen),
     Exec(ExecOpen),
     Log(#[serde(with = "VariantSince::<4>")] LogOpen),
+    Inspect(#[serde(with = "VariantSince::<5>")] InspectionOpen),
 }
 
 /// Whether the other end opened the stream.

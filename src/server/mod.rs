@@ -28,6 +28,7 @@ pub(crate) mod testing;
 mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -38,7 +39,8 @@ use crate::env::{Env, SteadyClock, TaskSet, timeout};
 use crate::federation::{Federation, NoPath};
 use crate::model::autopilot::AutopilotConfig;
 use crate::model::view::SchedulerConfig;
-use crate::model::{EvalId, Level, MemberStatus, Members, Timestamp};
+use crate::model::workers::{WorkerConfig, WorkerStatus};
+use crate::model::{ClusterView, EvalId, Level, MemberStatus, Members, Timestamp};
 use crate::rpc::api::ApiError;
 use crate::rpc::{LeaderWatch, Pool};
 use crate::state::{Applied, Change, ChangeResult, Command, Snapshot};
@@ -92,6 +94,8 @@ pub(crate) struct Ctx {
     pub cluster: Option<RaftCluster>,
     /// The tasks of the current term, if this server leads.
     pub leader_tasks: watch::Sender<Option<Arc<LeaderTasks>>>,
+    /// The configuration of the scheduler workers, and when it was set.
+    pub workers: watch::Sender<(WorkerConfig, Timestamp)>,
     /// Cancelled when a leader task panicked.
     pub task_panicked: CancellationToken,
     pub job_lists: ops::JobListCache,
@@ -117,6 +121,7 @@ impl Server {
             ctx: Arc::new(Ctx {
                 time: SteadyClock::new(env.clock.clone()),
                 heartbeats: HeartbeatTracker::new(env.clock.clone()),
+                workers: watch::Sender::new((WorkerConfig::default(), Timestamp(env.clock.wall()))),
                 env,
                 raft,
                 prober,
@@ -131,6 +136,26 @@ impl Server {
                 secrets: Secrets::new(keystore),
             }),
         }
+    }
+
+    /// The scheduler workers, which only work while this server leads.
+    pub fn workers(&self) -> WorkerStatus {
+        let (config, since) = self.ctx.workers.borrow().clone();
+        let is_paused = self.ctx.snapshot().scheduler_config().pause_eval_broker;
+        let tasks = self.ctx.leader_tasks.borrow().clone();
+        let tasks = tasks.filter(|_| !is_paused);
+        WorkerStatus {
+            config,
+            since,
+            busy: tasks.map(|tasks| tasks.leases.load(Ordering::Relaxed)),
+        }
+    }
+
+    /// Changes the scheduler workers. Evaluations that are being processed are completed.
+    pub fn set_workers(&self, config: WorkerConfig) {
+        let (count, job_types) = (config.count, &config.job_types);
+        tracing::info!(target: "server", count, ?job_types, "scheduler workers changed");
+        self.ctx.workers.send_replace((config, self.ctx.now()));
     }
 
     /// Returns a function whose futures complete at the next change of leadership.

@@ -32,7 +32,7 @@ fn example(path: &str) -> String {
         .replace("<method>", "m")
         .replace("<namespace>", "default")
         .replace("<quota>", "q");
-    let names = ["<job>", "<service>", "<tag>", "<server>"];
+    let names = ["<job>", "<service>", "<tag>", "<server>", "<plugin>"];
     let path = names
         .iter()
         .fold(path, |path, name| path.replace(name, "x"));
@@ -56,6 +56,8 @@ fn example(path: &str) -> String {
     let query = match path.as_str() {
         _ if node => format!("?node_id={UNKNOWN}"),
         "/v1/volumes" => "?type=host".to_string(),
+        // Invalid, so that the request does not take a second.
+        "/v1/agent/pprof/profile" => "?seconds=-1".to_string(),
         "/v1/operator/raft/peer" => format!("?id={UNKNOWN}"),
         _ if path.ends_with("/submission") => "?version=0".to_string(),
         _ if path.contains("/fs/") => "?path=x&task=t&type=stdout&offset=0".to_string(),

@@ -1135,13 +1135,34 @@ async fn snapshots_are_saved_and_damaged_ones_rejected() {
 }
 
 #[tokio::test]
+async fn there_are_no_csi_volumes_and_plugins() {
+    let server = Server::start(cluster()).await;
+    for path in [
+        "/v1/volumes?type=csi",
+        "/v1/volume/csi/x",
+        "/v1/volumes/external",
+        "/v1/volumes/snapshot",
+        "/v1/plugins",
+        "/v1/plugins?type=csi",
+        "/v1/plugin/csi/x",
+    ] {
+        let wanted = captured("volumes-scaling-misc", &format!("GET {path}"));
+        assert_matches(&server.get(path).await, &wanted);
+    }
+}
+
+#[tokio::test]
 async fn unsupported_routes_return_501() {
     let server = Server::start(cluster()).await;
-    for path in ["/v1/agent/schedulers", "/v1/plugin/csi/x"] {
-        let response = server.get(path).await;
+    for (method, path, named) in [
+        ("GET", "/v1/agent/pprof/heap", "heap"),
+        ("PUT", "/v1/volume/csi/x/create", "CSI volume"),
+        ("DELETE", "/v1/plugin/csi/x", "CSI plugin"),
+    ] {
+        let response = server.send(method, path, &[], "").await;
         assert_eq!(response.status, 501, "{path}");
         assert!(
-            response.text().contains(path) && response.text().contains("not available"),
+            response.text().contains(named) && response.text().contains("not available"),
             "{}",
             response.text()
         );

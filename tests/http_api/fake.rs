@@ -634,6 +634,7 @@ impl AgentApi for Fake {
             authority: None,
             acl_enabled: false,
             vault_enabled: false,
+            debug_enabled: false,
         })
     }
 
@@ -739,6 +740,21 @@ impl AgentApi for Fake {
     fn logs(&self) -> &LogRing {
         &self.env.logs
     }
+
+    fn inspect(
+        &self,
+        _: tumen::rpc::Inspection,
+    ) -> BoxFuture<'_, Result<tumen::rpc::LogFrames, NodeError>> {
+        Box::pin(async { Err(NodeError::Failed("nothing to inspect".into())) })
+    }
+
+    fn workers(&self) -> Option<tumen::model::workers::WorkerStatus> {
+        Some(Default::default())
+    }
+
+    fn set_workers(&self, _: tumen::model::workers::WorkerConfig) -> Result<(), AgentError> {
+        Ok(())
+    }
 }
 
 impl Nodes for Fake {
@@ -746,6 +762,14 @@ impl Nodes for Fake {
         &self,
         _: std::net::SocketAddr,
         _: tumen::rpc::LogOpen,
+    ) -> BoxFuture<'_, Result<tumen::rpc::node::FrameStream, tumen::rpc::NodeError>> {
+        Box::pin(async { Err(tumen::rpc::NodeError::NoPath) })
+    }
+
+    fn inspect(
+        &self,
+        _: std::net::SocketAddr,
+        _: tumen::rpc::InspectionOpen,
     ) -> BoxFuture<'_, Result<tumen::rpc::node::FrameStream, tumen::rpc::NodeError>> {
         Box::pin(async { Err(tumen::rpc::NodeError::NoPath) })
     }

@@ -25,6 +25,7 @@ fn example(path: &str) -> String {
         ("<namespace>", "default"),
         ("<quota>", "x"),
         ("<server>", "x"),
+        ("<plugin>", "x"),
         ("<service>", "web"),
         ("<instance>", "x"),
         ("<tag>", "x"),

@@ -86,6 +86,8 @@ pub struct Config {
     pub log_file: Option<LogFileConfig>,
     /// The number of the syslog facility; `None`: nothing is sent there.
     pub syslog: Option<u8>,
+    /// Whether the agent may be profiled although access is not controlled.
+    pub debug_enabled: bool,
     /// The addresses to listen on.
     pub bind: Addrs,
     /// More addresses of the HTTP API.

@@ -116,6 +116,7 @@ impl ConfigReader<'_> {
             log_json: self.bool("log_json", false),
             log_file: self.log_file(),
             syslog: self.syslog_facility(),
+            debug_enabled: self.bool("enable_debug", dev),
             bind,
             bind_http_also: self.more_http(bind.http, machine),
             advertise,

@@ -160,9 +160,10 @@ fn tree(alloc: AllocId, dir: &str) -> NodeRequest {
 fn remote(error: NodeError) -> CopyError {
     match error {
         NodeError::NoPath => CopyError::Unreachable(error.to_string()),
-        NodeError::NotFound(why) | NodeError::BadRequest(why) | NodeError::Failed(why) => {
-            CopyError::Failed(format!("its node responded: {why}"))
-        }
+        NodeError::NotFound(why)
+        | NodeError::BadRequest(why)
+        | NodeError::Failed(why)
+        | NodeError::Denied(why) => CopyError::Failed(format!("its node responded: {why}")),
     }
 }
 

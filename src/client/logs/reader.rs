@@ -481,7 +481,7 @@ mod tests {
             let kind = match frames.recv().await.unwrap().unwrap_err() {
                 NodeError::NotFound(_) => "not found",
                 NodeError::BadRequest(_) => "bad request",
-                NodeError::Failed(_) | NodeError::NoPath => "other",
+                NodeError::Failed(_) | NodeError::NoPath | NodeError::Denied(_) => "other",
             };
             assert_eq!(kind, expected);
         }

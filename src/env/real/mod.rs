@@ -19,6 +19,7 @@ mod priority;
 mod replace_file;
 mod socket;
 mod store;
+mod threads;
 mod tree;
 mod user;
 
@@ -35,4 +36,5 @@ pub use priority::{
     raise_network_thread_priority, raise_priority, reset_priority, reset_thread_priority,
 };
 pub use store::{RealStore, RealStores};
+pub use threads::{ThreadInfo, threads};
 pub use user::become_user;

@@ -91,3 +91,65 @@ pub struct JoinResponse {
     pub num_joined: u32,
     pub warning: String,
 }
+
+/// `/v1/agent/host`
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct HostDataResponse {
+    #[serde(rename = "AgentID")]
+    pub agent_id: String,
+    pub host_data: HostData,
+}
+
+/// Facts about the machine of an agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct HostData {
+    /// By directory: the root and the data directory.
+    pub disk: BTreeMap<String, HostDiskUsage>,
+    pub environment: BTreeMap<String, String>,
+    /// The content of `/etc/hosts`.
+    pub hosts: String,
+    pub network: Vec<BTreeMap<String, String>>,
+    #[serde(rename = "OS")]
+    pub os: String,
+    pub resolv_conf: String,
+}
+
+/// The size of a file system, and how much of it is used.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct HostDiskUsage {
+    #[serde(rename = "DiskMB")]
+    pub disk_mb: u64,
+    #[serde(rename = "UsedMB")]
+    pub used_mb: u64,
+}
+
+/// `/v1/agent/schedulers`
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct SchedulerWorkers {
+    pub schedulers: Vec<SchedulerWorker>,
+    pub server_id: String,
+}
+
+/// One of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct SchedulerWorker {
+    pub enabled_schedulers: Vec<String>,
+    pub id: String,
+    pub started: super::Rfc3339Time,
+    pub status: String,
+    pub workload_status: String,
+}
+
+/// `/v1/agent/schedulers/config`
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct SchedulerWorkerConfig {
+    pub enabled_schedulers: Vec<String>,
+    pub num_schedulers: i64,
+    pub server_id: String,
+}

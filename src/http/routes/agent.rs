@@ -16,7 +16,7 @@ use crate::model::member::Member;
 use crate::model::trust::Order;
 use crate::rpc::{AgentError, AgentInfo, Health, KeyringOp};
 
-use super::removal;
+use super::{inspection, removal, workers};
 
 /// The Nomad version whose API is implemented; tools read it.
 const COMPATIBLE_VERSION: &str = "2.0.6";
@@ -36,11 +36,12 @@ pub(super) async fn agent(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> 
         "force-leave" => force_leave(ctx).await,
         "monitor" => super::monitor::monitor(ctx).await,
         "reload" => reload(ctx).await,
-        "host" | "schedulers" | "schedulers/config" | "monitor/export" => {
-            Err(HttpError::unavailable(&format!("/v1/agent/{tail}")))
-        }
+        "monitor/export" => inspection::export(ctx).await,
+        "host" => inspection::host(ctx).await,
+        "schedulers" => workers::list(ctx),
+        "schedulers/config" => workers::config(ctx),
         _ if let Some(action) = tail.strip_prefix("keyring/") => keyring(ctx, action).await,
-        _ if tail.starts_with("pprof") => Err(HttpError::unavailable(&format!("/v1/agent/{tail}"))),
+        _ if let Some(name) = tail.strip_prefix("pprof/") => inspection::profile(ctx, name).await,
         _ => Err(HttpError::no_such_path()),
     }
 }
@@ -50,7 +51,8 @@ fn access(ctx: &Ctx, tail: &str) -> Option<Access> {
     match tail {
         "health" => None,
         "self" | "members" | "monitor" | "schedulers" => Some(Access::ReadAgent),
-        "servers" if !ctx.is_put() => Some(Access::ReadAgent),
+        "host" | "monitor/export" => Some(Access::ReadAgent),
+        "servers" | "schedulers/config" if !ctx.is_put() => Some(Access::ReadAgent),
         _ => Some(Access::ChangeAgent),
     }
 }
@@ -94,6 +96,7 @@ fn config(info: &AgentInfo, meta: &BTreeMap<String, String>) -> serde_json::Valu
         "DataDir": info.data_dir,
         "Datacenter": info.datacenter,
         "DevMode": info.dev,
+        "EnableDebug": info.debug_enabled,
         "HTTPAPIResponseHeaders": info.response_headers,
         "Limits": {"HTTPMaxConnsPerClient": info.http_max_conns_per_client},
         "LogLevel": info.log_level,

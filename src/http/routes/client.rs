@@ -16,7 +16,7 @@ use crate::http::respond;
 use crate::model::{Access, AllocId, Allocation, Capability, NodeId, Purpose};
 use crate::rpc::{NodeApi, NodeRequest, NodeResponse, Query, QueryResponse, Read};
 
-use super::{alloc, exec, fs};
+use super::{alloc, alloc_snapshot, exec, fs};
 
 /// `/v1/client/…`
 pub(super) async fn client(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
@@ -48,9 +48,7 @@ async fn allocation(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
         "signal" => signal(ctx, id).await,
         "gc" => gc(ctx, id).await,
         "exec" => exec::exec(ctx, id).await,
-        "snapshot" => Err(HttpError::unavailable(
-            "a snapshot of an allocation's files",
-        )),
+        "snapshot" => alloc_snapshot::snapshot(ctx, id).await,
         "pause" => Err(HttpError::failed("Enterprise only")),
         _ => Err(HttpError::not_found("resource not found")),
     }

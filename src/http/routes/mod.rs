@@ -6,15 +6,18 @@
 mod acl;
 mod agent;
 mod alloc;
+mod alloc_snapshot;
 mod authority;
 mod autopilot;
 mod client;
+mod csi;
 mod deployment;
 mod eval;
 mod event;
 mod exec;
 mod fs;
 mod identity;
+mod inspection;
 mod job;
 mod job_statuses;
 mod job_write;
@@ -43,6 +46,7 @@ mod versions;
 mod volume;
 mod volume_claim;
 mod why;
+mod workers;
 
 use std::future::ready;
 use std::str::FromStr;
@@ -129,10 +133,12 @@ fn route<'a>(ctx: &'a Ctx, resource: &'a str, tail: Option<&'a str>) -> Response
         ("vars", None) => Box::pin(variable::list(ctx)),
         ("var", Some(tail)) => Box::pin(variable::variable(ctx, tail)),
         ("volumes", None) => Box::pin(volume::list(ctx)),
+        ("volumes", Some("external" | "snapshot")) => Box::pin(csi::of_plugin(ctx)),
         ("volumes", Some(tail)) => Box::pin(volume_claim::claims(ctx, tail)),
         ("volume", Some(tail)) => Box::pin(volume::volume(ctx, tail)),
         ("event", Some(tail)) => Box::pin(event::event(ctx, tail)),
-        ("plugins", None) => Box::pin(ready(plugins(ctx))),
+        ("plugins", None) => Box::pin(csi::plugins(ctx)),
+        ("plugin", Some(tail)) => Box::pin(csi::plugin(ctx, tail)),
         ("search", tail) => Box::pin(search::search(ctx, tail)),
         ("scaling", Some(tail)) => Box::pin(scaling::policies(ctx, tail)),
         ("client", Some(tail)) => Box::pin(client::client(ctx, tail)),
@@ -158,12 +164,6 @@ fn route_sync(ctx: &Ctx, resource: &str, tail: Option<&str>) -> Result<Response,
         ("job", Some("")) => Err(HttpError::not_found("job not found")),
         _ => Err(unsupported(resource, &ctx.path)),
     }
-}
-
-/// `/v1/plugins`: those for CSI volumes, which do not exist here.
-fn plugins(ctx: &Ctx) -> Result<Response, HttpError> {
-    ctx.require_get()?;
-    ctx.plain_json(&[(); 0])
 }
 
 /// The error for a resource without a handler. It is 404 only if Nomad lacks the resource too.

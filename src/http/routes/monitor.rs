@@ -22,7 +22,12 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 pub(super) async fn monitor(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let plain = ctx.params.flag("plain", false)?;
-    let state = (open(ctx).await?, ctx.app.env.clock.clone());
+    Ok(stream_log(ctx, open(ctx).await?, plain))
+}
+
+/// Responds with a log, as long as the caller may read it.
+pub(super) fn stream_log(ctx: &Ctx, frames: LogFrames, plain: bool) -> Response {
+    let state = (frames, ctx.app.env.clock.clone());
     let chunks = stream::unfold(state, move |(mut frames, clock)| async move {
         let line = match timeout(&*clock, HEARTBEAT, frames.next()).await {
             Ok(frame) => frame?.map_or_else(
@@ -43,7 +48,7 @@ pub(super) async fn monitor(ctx: &Ctx) -> Result<Response, HttpError> {
     };
     let mut response = respond::content(kind, Body::from_stream(chunks));
     response.extensions_mut().insert(StreamingResponse);
-    Ok(response)
+    response
 }
 
 async fn open(ctx: &Ctx) -> Result<LogFrames, HttpError> {
@@ -64,7 +69,7 @@ async fn open(ctx: &Ctx) -> Result<LogFrames, HttpError> {
 }
 
 /// The rpc address of the agent that `node_id` or `server_id` names; by default of this one.
-async fn target(ctx: &Ctx) -> Result<SocketAddr, HttpError> {
+pub(super) async fn target(ctx: &Ctx) -> Result<SocketAddr, HttpError> {
     let (agent, own) = (&ctx.app.agent, ctx.app.agent.info());
     let (node, server) = (ctx.params.text("node_id"), ctx.params.text("server_id"));
     let is_own = |id: &str| {

@@ -118,11 +118,26 @@ pub(super) async fn operator(ctx: &Ctx, tail: &str) -> Result<Response, HttpErro
         "license" | "utilization" => Err(super::enterprise()),
         "snapshot" => super::snapshot::snapshot(ctx).await,
         _ if let Some(tail) = tail.strip_prefix("keyring/") => keyring::keyring(ctx, tail).await,
-        _ if tail.starts_with("upgrade-check/") => {
-            Err(HttpError::unavailable(&format!("/v1/operator/{tail}")))
-        }
+        "upgrade-check/vault-workload-identity" => check_vault_identities(ctx).await,
         _ => Err(HttpError::no_such_path()),
     }
+}
+
+/// What still depends on a token that servers have for Vault. Nothing can: every task with a `vault`
+/// block gets an identity, and agents log in with nothing else.
+async fn check_vault_identities(ctx: &Ctx) -> Result<Response, HttpError> {
+    ctx.require_get()?;
+    let reply = ctx.read(Read::Authorize(Access::ReadOperator)).await?;
+    let response = serde_json::json!({
+        "Index": reply.index,
+        "JobsWithoutVaultIdentity": [],
+        "KnownLeader": reply.known_leader,
+        "LastContact": i64::try_from(reply.last_contact.as_nanos()).unwrap_or(i64::MAX),
+        "NextToken": "",
+        "OutdatedNodes": [],
+        "VaultTokens": [],
+    });
+    ctx.json(&response, Meta::of(&reply))
 }
 
 async fn scheduler(ctx: &Ctx) -> Result<Response, HttpError> {

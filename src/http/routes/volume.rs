@@ -10,7 +10,7 @@ use axum::response::Response;
 use uuid::Uuid;
 
 use super::client::unexpected;
-use super::volume_claim;
+use super::{csi, volume_claim};
 use crate::http::context::{Ctx, body};
 use crate::http::dto::volume::{
     HostVolume, HostVolumeRequest, HostVolumeResponse, VolumeCapability,
@@ -80,7 +80,7 @@ fn to_dto(node: &Node, volume: &CreatedVolume) -> HostVolume {
 pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
     if ctx.params.text("type") != "host" {
-        return ctx.plain_json(&Vec::<HostVolume>::new());
+        return csi::volumes(ctx).await;
     }
     let purpose = purpose(ctx, Capability::HostVolumeRead);
     let reply = ctx.read_to(purpose, Read::Nodes).await?;
@@ -131,9 +131,7 @@ pub(super) async fn volume(ctx: &Ctx, tail: &str) -> Result<Response, HttpError>
                 None => Err(HttpError::missing("volume not found", meta)),
             }
         }
-        Some(("csi", _)) if ctx.method == Method::GET => {
-            Err(HttpError::not_found("volume not found"))
-        }
+        Some(("csi", _)) => csi::volume(ctx).await,
         _ => Err(HttpError::unavailable("this kind of volume")),
     }
 }

@@ -14,6 +14,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -22,15 +23,13 @@ use super::eval_worker::{self, LeaseEnd};
 use super::{LeaderTasks, sleep_until, spawn, spawn_essential};
 use crate::env::TaskSet;
 use crate::model::failpoints::Failpoint;
+use crate::model::workers::WorkerConfig;
 use crate::model::{
     ClusterView, EvalId, EvalStatus, EvalTrigger, Evaluation, Index, JobKey, Timestamp,
 };
-use crate::server::Ctx;
+use crate::server::{Ctx, changed};
 use crate::state::{Key, Snapshot, Table};
 
-/// How many evaluations are processed at the same time. Most of them wait for the log, which
-/// commits many writes at once.
-const WORKERS_MAX: usize = 16;
 /// When an evaluation that ran out of plan attempts is retried if no capacity becomes free.
 const PLAN_RETRY: Duration = Duration::from_secs(60);
 /// How far the clocks of two leaders may be apart.
@@ -46,6 +45,7 @@ const BLOCKED_SCAN_PAUSE: Duration = Duration::from_micros(10);
 
 #[derive(Default)]
 struct EvalBroker {
+    workers: WorkerConfig,
     leases: BTreeMap<JobKey, EvalId>,
     /// Evaluations that a worker could not process: when they are due again, and the last delay.
     retries: BTreeMap<EvalId, (Timestamp, Duration)>,
@@ -82,7 +82,7 @@ impl EvalBroker {
             return due;
         }
         let mut scanned = false;
-        while self.leases.len() < WORKERS_MAX {
+        while self.leases.len() < self.workers.count {
             let Some(job) = self.ready.pop_front() else {
                 if scanned {
                     break;
@@ -138,6 +138,9 @@ impl EvalBroker {
 
     /// When an evaluation may be leased; `None`: not before something changes.
     fn due_at(&self, view: &Snapshot, eval: &Evaluation, now: Timestamp) -> Option<Timestamp> {
+        if !self.workers.job_types.contains(&eval.kind) {
+            return None;
+        }
         let at = match eval.status {
             // A leader with a wrong clock created it, so its wait is wrong too.
             EvalStatus::Pending if eval.create_time > now.plus(CLOCK_SKEW_MAX) => Timestamp::UNSET,
@@ -251,10 +254,13 @@ async fn run(ctx: &Arc<Ctx>, tasks: &Arc<LeaderTasks>, term: &TaskSet) {
         Key::Table(Table::Config),
         Key::Table(Table::Namespaces),
     ]);
-    let (ended, mut ends) = mpsc::channel(WORKERS_MAX);
+    let (ended, mut ends) = mpsc::channel(WorkerConfig::COUNT_MAX);
     let mut broker = EvalBroker::default();
+    let mut workers = ctx.workers.subscribe();
     loop {
+        broker.workers.clone_from(&workers.borrow_and_update().0);
         let due = broker.lease(&ctx.snapshot(), ctx.now());
+        tasks.leases.store(broker.leases.len(), Ordering::Relaxed);
         for eval in due.evals {
             let worker = eval_worker::process(ctx.clone(), tasks.clone(), eval, ended.clone());
             spawn(term, "eval-worker", worker);
@@ -267,6 +273,7 @@ async fn run(ctx: &Arc<Ctx>, tasks: &Arc<LeaderTasks>, term: &TaskSet) {
                 }
             }
             () = watcher.changed() => {}
+            () = changed(&mut workers) => {}
             () = sleep_until(ctx, due.next) => {}
         }
     }

@@ -37,6 +37,7 @@ pub mod system_jobs;
 pub mod variable_locks;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
@@ -65,6 +66,8 @@ pub(crate) struct LeaderTasks {
     pub scheduling: Semaphore,
     /// The placements that are being committed.
     pub placements: placements_in_flight::PlacementsInFlight,
+    /// How many evaluations are being processed.
+    pub leases: AtomicUsize,
 }
 
 /// Starts the tasks of a new term in the group `term`.
@@ -89,6 +92,7 @@ pub(super) fn start(ctx: &Arc<Ctx>, term: &TaskSet) {
             replicated: replication::start(&ctx, &group),
             scheduling: Semaphore::new(SCHEDULING_MAX),
             placements: Default::default(),
+            leases: AtomicUsize::new(0),
         });
         eval_broker::start(&ctx, &tasks, &group);
         deployment_watcher::start(&ctx, &group);

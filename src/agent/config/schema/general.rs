@@ -70,7 +70,9 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     (
         "enable_debug",
-        NoEffect("there are no debug endpoints to enable"),
+        Supported(
+            "Lets everybody read [profiles and data of the host](debugging.md) where access is not controlled. Default `false`; `true` with `dev`.",
+        ),
     ),
     (
         "disable_update_check",

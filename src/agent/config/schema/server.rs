@@ -31,7 +31,9 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     (
         "server.num_schedulers",
-        NoEffect("there is one worker per core"),
+        NoEffect(
+            "only the leader schedules, so every server starts with 16 workers; `/v1/agent/schedulers/config` changes their number",
+        ),
     ),
     (
         "server.job_gc_threshold",
@@ -177,7 +179,9 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     (
         "server.enabled_schedulers",
-        NoEffect("every server schedules jobs of all types"),
+        NoEffect(
+            "only the leader schedules, so every server starts with all types of jobs; `/v1/agent/schedulers/config` changes them",
+        ),
     ),
     (
         "server.oidc_issuer",
