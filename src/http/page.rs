@@ -14,6 +14,8 @@ use crate::rpc::api::Part;
 pub(crate) enum Key<'a> {
     /// `<namespace>.<id>`
     Name(&'a str, &'a str),
+    /// Just a name.
+    Text(&'a str),
     /// Just an id.
     Id(Uuid),
     /// `<create index>.<id>`
@@ -24,6 +26,7 @@ impl Key<'_> {
     fn token(&self) -> String {
         match self {
             Self::Name(namespace, id) => format!("{namespace}.{id}"),
+            Self::Text(name) => (*name).to_owned(),
             Self::Id(id) => id.to_string(),
             Self::Created(index, id) => format!("{index}.{id}"),
         }
@@ -35,6 +38,7 @@ impl Key<'_> {
         let mut text = Uuid::encode_buffer();
         match self {
             Self::Id(id) => &*id.hyphenated().encode_lower(&mut text) < token,
+            Self::Text(name) => *name < token,
             Self::Name(namespace, id) => match token.split_once('.') {
                 Some(other) => (*namespace, *id) < other,
                 None => true,
@@ -122,6 +126,31 @@ impl Listing {
         self.filter.is_some()
     }
 
+    /// Removes the items that do not pass the filter, which no longer applies afterwards. For lists
+    /// whose entries combine several items.
+    pub(crate) fn take_filtered<T>(
+        &mut self,
+        items: Vec<T>,
+        show: impl Fn(&T) -> Value,
+    ) -> Result<Vec<T>, HttpError> {
+        let mut passed = Vec::new();
+        for item in items {
+            if self.passes(|| show(&item), &[])? {
+                passed.push(item);
+            }
+        }
+        self.filter = None;
+        Ok(passed)
+    }
+
+    fn passes(&self, show: impl Fn() -> Value, fields: &[&str]) -> Result<bool, HttpError> {
+        let Some(filter) = &self.filter else {
+            return Ok(true);
+        };
+        let passes = filter.matches(&show(), fields);
+        passes.map_err(|e| HttpError::bad_request(format!("failed to read result page: {e}")))
+    }
+
     /// Sorts `items` by `key` and returns the requested page. `show` returns the JSON that the
     /// filter is applied to; `fields` are the keys that may be missing from it.
     pub(crate) fn page<T: Clone>(
@@ -157,13 +186,8 @@ impl Listing {
             next_token: String::new(),
         };
         for item in self.rest(items, &key).filter(|item| wanted(item)) {
-            if let Some(filter) = &self.filter {
-                let passes = filter.matches(&show(item), fields).map_err(|e| {
-                    HttpError::bad_request(format!("failed to read result page: {e}"))
-                })?;
-                if !passes {
-                    continue;
-                }
+            if !self.passes(|| show(item), fields)? {
+                continue;
             }
             let full = self
                 .per_page

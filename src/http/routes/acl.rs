@@ -17,7 +17,7 @@ use crate::model::identity::IntroductionRequest;
 use crate::model::{Namespace, Secret};
 use crate::rpc::{CallResponse, Op, Read};
 
-use super::{as_value, id_of, sign_in, uuid_of};
+use super::{as_value, id_of, list, sign_in, uuid_of};
 
 /// `/v1/acl/…`
 pub(super) async fn acl(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
@@ -249,8 +249,8 @@ async fn policies(ctx: &Ctx, which: AclRead) -> Result<Response, HttpError> {
     let named = found
         .iter()
         .filter(|policy| policy.name.starts_with(prefix));
-    let shown: Vec<_> = named.map(convert::acl_policy_stub).collect();
-    ctx.json(&shown, meta)
+    let shown = named.map(convert::acl_policy_stub);
+    list::page(ctx, shown, meta, |one| Key::Text(&one.name))
 }
 
 /// `/v1/acl/policy/<name>`
@@ -302,8 +302,8 @@ async fn roles(ctx: &Ctx) -> Result<Response, HttpError> {
     let named = found
         .iter()
         .filter(|role| role.id.to_string().starts_with(prefix));
-    let shown: Vec<_> = named.map(convert::acl_role).collect();
-    ctx.json(&shown, meta)
+    let shown = named.map(convert::acl_role);
+    list::page(ctx, shown, meta, |one| Key::Text(&one.id))
 }
 
 /// `/v1/acl/role/<id>` and `/v1/acl/role/name/<name>`

@@ -11,7 +11,7 @@ use crate::http::dto::alloc::{AllocStopResponse, Allocation as AllocJson};
 use crate::http::dto::convert;
 use crate::http::error::HttpError;
 use crate::http::fields::fields_of;
-use crate::http::page::{Key, Listing};
+use crate::http::page::{Key, Listing, Page};
 use crate::http::respond::Meta;
 use crate::model::operation::StopAlloc;
 use crate::model::why::Subject;
@@ -37,19 +37,27 @@ pub(super) fn stubs(
     allocs: &[Arc<Allocation>],
     meta: Meta,
 ) -> Result<Response, HttpError> {
-    let listing = Listing::of(&ctx.params)?;
     let resources = ctx.params.flag("resources", false)?;
     let states = ctx.params.flag("task_states", true)?;
+    let page = page(ctx, allocs)?;
+    ctx.rows(&page.items, meta.next(page.next_token), &|a, out| {
+        write_json(&convert::alloc_stub(a, resources, states), out)
+    })
+}
+
+/// The allocations that the query parameters select.
+pub(super) fn page<'a>(
+    ctx: &Ctx,
+    allocs: &'a [Arc<Allocation>],
+) -> Result<Page<&'a Arc<Allocation>>, HttpError> {
+    let listing = Listing::of(&ctx.params)?;
     let matches = has_prefix(ctx, "alloc")?;
-    let page = listing.page(
+    listing.page(
         allocs.iter().filter(|a| matches(a.id.0)),
         |a| Key::Created(a.create_index, a.id.0),
         fields_of::<AllocJson>(),
         |a| filter_value(a),
-    )?;
-    ctx.rows(&page.items, meta.next(page.next_token), &|a, out| {
-        write_json(&convert::alloc_stub(a, resources, states), out)
-    })
+    )
 }
 
 /// The object that filter expressions are applied to: all fields of the allocation and its stub.
@@ -101,17 +109,14 @@ async fn services(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
     let id: AllocId = uuid_of(id, "alloc")?;
     let reply = ctx.read(Read::AllocServices(id)).await?;
     let meta = Meta::of(&reply);
-    let services: Vec<_> = body!(reply, Services)
-        .iter()
-        .map(convert::service)
-        .collect();
+    let services = body!(reply, Services);
     if services.is_empty() {
         let reply = ctx.read_now(Read::Alloc(id)).await?;
         if body!(reply, Alloc).is_none() {
             return Err(HttpError::missing("allocation not found", meta));
         }
     }
-    ctx.json(&services, meta)
+    super::service::instances(ctx, &services, meta)
 }
 
 async fn stop(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {

@@ -7,8 +7,10 @@ use axum::response::Response;
 
 use crate::http::context::{Ctx, body};
 use crate::http::dto::convert;
+use crate::http::dto::eval::Evaluation;
 use crate::http::dto::job::job as job_json;
 use crate::http::error::HttpError;
+use crate::http::fields::fields_of;
 use crate::http::page::{Key, Listing};
 use crate::http::respond::Meta;
 use crate::model::why::Subject;
@@ -16,7 +18,8 @@ use crate::model::{Job, JobKey};
 use crate::rpc::Read;
 
 use super::{
-    as_value, exec, id_of, job_write, jobspec, launch, scaling, versions, why, write_json,
+    as_value, exec, id_of, job_write, jobspec, launch, list, scaling, service, versions, why,
+    write_json,
 };
 
 /// The suffixes that may follow a job's id, which may itself contain slashes. If a suffix ends with
@@ -51,7 +54,7 @@ pub(super) async fn jobs(ctx: &Ctx, tail: Option<&str>) -> Result<Response, Http
         None if ctx.is_put() => Box::pin(job_write::register(ctx, None)).await,
         None => {
             ctx.require_get()?;
-            list(ctx).await
+            filtered(ctx, |_| true).await
         }
         Some("parse") => Box::pin(jobspec::parse(ctx)).await,
         Some("statuses") => Box::pin(super::job_statuses::statuses(ctx)).await,
@@ -111,7 +114,11 @@ async fn one(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
     }
 }
 
-async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
+/// Lists the jobs for which `wanted` is true.
+pub(super) async fn filtered(
+    ctx: &Ctx,
+    wanted: impl Fn(&Job) -> bool,
+) -> Result<Response, HttpError> {
     let listing = Listing::of(&ctx.params)?;
     let with_meta = ctx.params.flag("meta", false)?;
     let reply = ctx
@@ -124,7 +131,7 @@ async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     let jobs = body!(reply, Jobs);
     let page = listing.page_of_sorted(
         &jobs,
-        |(job, _)| job.spec.id.as_str().starts_with(prefix),
+        |(job, _)| wanted(job) && job.spec.id.as_str().starts_with(prefix),
         |(job, _)| Key::Name(job.spec.namespace.as_str(), job.spec.id.as_str()),
         &[],
         |(job, _)| as_value(&job_json(job)),
@@ -152,8 +159,15 @@ async fn subresource(ctx: &Ctx, key: JobKey, suffix: &str) -> Result<Response, H
             let reply = ctx.read(Read::JobEvals(key)).await?;
             let meta = Meta::of(&reply);
             let evals = body!(reply, Evals);
-            let evals: Vec<_> = evals.iter().collect();
-            ctx.rows(&evals, meta, &|e, out| write_json(&convert::eval(e), out))
+            let page = Listing::of(&ctx.params)?.page(
+                &evals,
+                |e| Key::Created(e.create_index, e.id.0),
+                fields_of::<Evaluation>(),
+                |e| as_value(&convert::eval(e)),
+            )?;
+            ctx.rows(&page.items, meta.next(page.next_token), &|e, out| {
+                write_json(&convert::eval(e), out)
+            })
         }
         "deployments" | "deployment" => deployments(ctx, key, suffix == "deployment").await,
         "summary" => {
@@ -192,8 +206,13 @@ async fn deployments(ctx: &Ctx, key: JobKey, latest: bool) -> Result<Response, H
         let newest = deployments.iter().max_by_key(|d| d.create_index);
         return ctx.json(&newest.map(|d| convert::deployment(d)), meta);
     }
-    let shown: Vec<_> = deployments.iter().map(|d| convert::deployment(d)).collect();
-    ctx.json(&shown, meta)
+    list::page_as(
+        ctx,
+        deployments,
+        meta,
+        |d| Key::Created(d.create_index, d.id.0),
+        |d| convert::deployment(d),
+    )
 }
 
 async fn submission(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
@@ -229,8 +248,7 @@ async fn services(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
             return Err(HttpError::missing("job not found", meta));
         }
     }
-    let shown: Vec<_> = services.iter().map(convert::service).collect();
-    ctx.json(&shown, meta)
+    service::instances(ctx, &services, meta)
 }
 
 /// The commands that a job's tasks offer.
@@ -238,7 +256,19 @@ async fn actions(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
     let reply = ctx.read(Read::Job(key.clone())).await?;
     let meta = Meta::of(&reply);
     match body!(reply, Job) {
-        Some(job) => ctx.json(&convert::actions(&job), meta),
+        Some(job) => {
+            let actions = convert::actions(&job).into_iter().map(|action| {
+                let (group, task) = (&action.task_group_name, &action.task_name);
+                (format!("{group}.{task}.{}", action.name), action)
+            });
+            list::page_as(
+                ctx,
+                actions,
+                meta,
+                |(key, _)| Key::Text(key),
+                |(_, action)| action.clone(),
+            )
+        }
         None => Err(HttpError::failed(format!("Unknown job \"{}\"", key.id))),
     }
 }

@@ -7,6 +7,7 @@ use crate::http::context::{Ctx, body, unexpected_reply};
 use crate::http::dto::convert;
 use crate::http::dto::variable::{KeyringRotateResponse, RootKeyMeta};
 use crate::http::error::HttpError;
+use crate::http::page::Key;
 use crate::http::respond::{self, Meta};
 use crate::model::Timestamp;
 use crate::model::operation::{RemoveRootKey, RotateRootKey};
@@ -27,14 +28,16 @@ async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let reply = ctx.read(Read::RootKeys).await?;
     let meta = Meta::of(&reply);
-    let mut keys = body!(reply, RootKeys);
-    keys.sort_by_key(|key| (key.meta.create_time, key.meta.id));
-    let shown = keys.iter().map(|key| RootKeyMeta {
-        missing: key.missing,
-        ..convert::root_key(&key.meta)
-    });
-    let keys: Vec<RootKeyMeta> = shown.collect();
-    ctx.json(&keys, meta)
+    super::list::page_as(
+        ctx,
+        body!(reply, RootKeys),
+        meta,
+        |key| Key::Created(key.meta.create_time.0.unsigned_abs(), key.meta.id),
+        |key| RootKeyMeta {
+            missing: key.missing,
+            ..convert::root_key(&key.meta)
+        },
+    )
 }
 
 async fn rotate(ctx: &Ctx) -> Result<Response, HttpError> {

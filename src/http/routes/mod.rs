@@ -25,6 +25,7 @@ mod jobspec;
 mod join_token;
 mod keyring;
 mod launch;
+mod list;
 mod metrics;
 mod monitor;
 mod namespace;

@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 use crate::http::context::{Ctx, body, unexpected_reply};
 use crate::http::dto::misc::{Namespace, NamespaceCapabilities, NamespaceNodePoolConfiguration};
 use crate::http::error::HttpError;
+use crate::http::page::Key;
 use crate::http::respond::{self, Meta};
 use crate::model::Access;
 use crate::model::namespace::{self, NamespaceNodePools, NamespaceSpec, NamespaceWrite};
@@ -84,7 +85,7 @@ pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     let meta = Meta::of(&reply);
     let all = body!(reply, Namespaces).into_iter();
     let named = all.filter(|one| one.name.as_str().starts_with(prefix));
-    ctx.json(&named.map(to_dto).collect::<Vec<_>>(), meta)
+    super::list::page(ctx, named.map(to_dto), meta, |one| Key::Text(&one.name))
 }
 
 /// `/v1/namespace` and `/v1/namespace/<name>`

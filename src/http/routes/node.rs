@@ -102,8 +102,10 @@ async fn allocations(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
     let reply = ctx.read(Read::NodeAllocs(id)).await?;
     let meta = Meta::of(&reply);
     let found = body!(reply, Allocs);
-    let allocs: Vec<_> = found.iter().collect();
-    ctx.rows(&allocs, meta, &|a, out| write_json(&convert::alloc(a), out))
+    let page = super::alloc::page(ctx, &found)?;
+    ctx.rows(&page.items, meta.next(page.next_token), &|a, out| {
+        write_json(&convert::alloc(a), out)
+    })
 }
 
 /// Parses the id in the path. If the body has an id too, it must be the same.

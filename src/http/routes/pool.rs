@@ -8,11 +8,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
-use super::node;
+use super::{job, node};
 use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::convert;
 use crate::http::dto::node::NodePool;
 use crate::http::error::HttpError;
+use crate::http::page::Key;
 use crate::http::respond::{self, Meta};
 use crate::model::pool;
 use crate::rpc::{CallResponse, Op, Read};
@@ -55,8 +55,7 @@ pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     let meta = Meta::of(&reply);
     let pools = body!(reply, Pools);
     let named = pools.iter().filter(|p| p.name.starts_with(prefix));
-    let shown: Vec<NodePool> = named.map(to_dto).collect();
-    ctx.json(&shown, meta)
+    super::list::page(ctx, named.map(to_dto), meta, |pool| Key::Text(&pool.name))
 }
 
 /// `/v1/node/pool/<name>` and below.
@@ -85,7 +84,7 @@ pub(super) async fn one(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
     match part {
         None => ctx.json(&to_dto(found), meta),
         Some("nodes") => node::filtered(ctx, |n| name == pool::ALL || n.node_pool == name).await,
-        Some("jobs") => jobs(ctx, name).await,
+        Some("jobs") => job::filtered(ctx, |j| name == pool::ALL || j.spec.node_pool == name).await,
         Some(_) => Err(HttpError::no_such_path()),
     }
 }
@@ -120,19 +119,4 @@ async fn write(ctx: &Ctx, op: Op) -> Result<Response, HttpError> {
         CallResponse::Done { index } => Ok(respond::empty(Some(Meta::written(index)))),
         other => Err(unexpected_reply(&other)),
     }
-}
-
-async fn jobs(ctx: &Ctx, pool: &str) -> Result<Response, HttpError> {
-    let reply = ctx
-        .read(Read::Jobs {
-            namespace: ctx.namespaces(),
-        })
-        .await?;
-    let meta = Meta::of(&reply);
-    let jobs: Vec<_> = body!(reply, Jobs)
-        .iter()
-        .filter(|(job, _)| job.spec.node_pool == pool)
-        .map(|(job, summary)| convert::job_stub(job, summary, false))
-        .collect();
-    ctx.json(&jobs, meta)
 }

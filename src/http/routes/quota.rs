@@ -10,6 +10,7 @@ use super::namespace::write;
 use crate::http::context::{Ctx, body};
 use crate::http::dto::quota::{QuotaLimit, QuotaResources, QuotaSpec, QuotaUsage};
 use crate::http::error::HttpError;
+use crate::http::page::Key;
 use crate::http::respond::Meta;
 use crate::model::namespace::NamespaceWrite;
 use crate::model::quota::{self, Quota, QuotaAmounts};
@@ -111,13 +112,13 @@ async fn read(ctx: &Ctx) -> Result<(Vec<quota::QuotaUsage>, Meta), HttpError> {
 /// `/v1/quotas`
 pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     let (all, meta) = read(ctx).await?;
-    ctx.json(&all.iter().map(spec).collect::<Vec<_>>(), meta)
+    super::list::page(ctx, all.iter().map(spec), meta, |one| Key::Text(&one.name))
 }
 
 /// `/v1/quota-usages`
 pub(super) async fn usages(ctx: &Ctx) -> Result<Response, HttpError> {
     let (all, meta) = read(ctx).await?;
-    ctx.json(&all.iter().map(usage).collect::<Vec<_>>(), meta)
+    super::list::page(ctx, all.iter().map(usage), meta, |one| Key::Text(&one.name))
 }
 
 /// `/v1/quota`, `/v1/quota/<name>` and `/v1/quota/usage/<name>`

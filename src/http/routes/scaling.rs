@@ -5,8 +5,9 @@ use axum::response::Response;
 use crate::http::context::{Ctx, body};
 use crate::http::dto::convert;
 use crate::http::dto::job::group::{Scaling, scaling};
-use crate::http::dto::jobs::{JobScaleRequest, ScalingPolicyStub};
+use crate::http::dto::jobs::JobScaleRequest;
 use crate::http::error::HttpError;
+use crate::http::page::Key;
 use crate::http::respond::Meta;
 use crate::model::operation::{NoteScaling, ScaleJob};
 use crate::model::scaling::ScalingNote;
@@ -14,8 +15,8 @@ use crate::model::value::plain_json;
 use crate::model::{Capability, Job, JobKey, Purpose};
 use crate::rpc::{Op, Read};
 
-use super::id_of;
 use super::job_write::register_response;
+use super::{id_of, list};
 
 /// `PUT /v1/job/<id>/scale`
 pub(super) async fn scale(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
@@ -110,12 +111,26 @@ pub(super) async fn policies(ctx: &Ctx, tail: &str) -> Result<Response, HttpErro
         };
     }
     let (job, kind) = (ctx.params.text("job"), ctx.params.text("type"));
-    let wanted = |policy: &Scaling<'_>| policy.matches(job, kind);
-    let stubs: Vec<ScalingPolicyStub> = all.filter(wanted).map(|p| p.stub()).collect();
-    ctx.json(&stubs, meta)
+    let wanted = |policy: &Scaling<'_>| {
+        policy.matches(job, kind) && policy.id().starts_with(ctx.params.text("prefix"))
+    };
+    let stubs = all.filter(wanted).map(|policy| policy.stub());
+    list::page(ctx, stubs, meta, |stub| Key::Text(&stub.id))
 }
 
 fn policies_of(job: &Job) -> impl Iterator<Item = Scaling<'_>> {
     let groups = job.spec.groups.iter();
     groups.filter_map(move |group| scaling(job, group))
+}
+
+/// The ids of the policies in the requested namespace.
+pub(super) async fn policy_ids(ctx: &Ctx) -> Result<(Vec<String>, Meta), HttpError> {
+    let purpose = Some(Purpose::Use(Capability::ListScalingPolicies));
+    let namespace = ctx.namespaces();
+    let reply = ctx.read_now_to(purpose, Read::Jobs { namespace }).await?;
+    let meta = Meta::of(&reply);
+    let jobs = body!(reply, Jobs);
+    let jobs = jobs.iter().map(|(job, _)| &**job).filter(|job| !job.stop);
+    let ids = jobs.flat_map(policies_of).map(|p| p.id().to_owned());
+    Ok((ids.collect(), meta))
 }

@@ -15,7 +15,7 @@ use crate::model::{ConfigValue, Job};
 use crate::rpc::Read;
 use crate::rpc::api::{Body, QueryResponse};
 
-use super::node;
+use super::{node, scaling, volume};
 
 /// The maximum number of ids per context in a response.
 const MATCHES_MAX: usize = 20;
@@ -281,6 +281,14 @@ async fn objects(ctx: &Ctx, context: &str) -> Result<Option<QueryResponse>, Http
 
 /// All ids in a context.
 async fn ids(ctx: &Ctx, context: &str) -> Result<(Vec<String>, Option<Meta>), HttpError> {
+    if context == "scaling_policy" {
+        let (ids, meta) = scaling::policy_ids(ctx).await?;
+        return Ok((ids, Some(meta)));
+    }
+    if context == "host_volumes" {
+        let (volumes, meta) = volume::read(ctx).await?;
+        return Ok((texts(volumes.iter().map(|v| &v.id)), Some(meta)));
+    }
     let Some(reply) = objects(ctx, context).await? else {
         return Ok((Vec::new(), None));
     };

@@ -17,38 +17,47 @@ use crate::rpc::{CallResponse, Op, Read};
 
 use super::{as_value, id_of};
 
-/// `/v1/services`
+/// `/v1/services`. The filter applies to the instances; a page counts services.
 pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
-    let reply = ctx
-        .read(Read::Services {
-            namespace: ctx.namespaces(),
-        })
-        .await?;
+    let mut listing = Listing::of(&ctx.params)?;
+    let namespace = ctx.namespaces();
+    let reply = ctx.read(Read::Services { namespace }).await?;
     let meta = Meta::of(&reply);
-    let mut names: BTreeMap<String, BTreeMap<String, BTreeSet<String>>> = BTreeMap::new();
-    for service in body!(reply, Services) {
-        names
-            .entry(service.namespace.to_string())
-            .or_default()
-            .entry(service.name)
-            .or_default()
-            .extend(service.tags);
+    let mut found = body!(reply, Services);
+    found.retain(|instance| instance.name.starts_with(ctx.params.text("prefix")));
+    let mut tags: BTreeMap<(String, String), BTreeSet<String>> = BTreeMap::new();
+    for instance in listing.take_filtered(found, |s| as_value(&convert::service(s)))? {
+        let service = (instance.namespace.to_string(), instance.name);
+        tags.entry(service).or_default().extend(instance.tags);
     }
-    let shown: Vec<ServiceNamespaceStub> = names
-        .into_iter()
-        .map(|(namespace, services)| ServiceNamespaceStub {
-            namespace,
-            services: services
-                .into_iter()
-                .map(|(service_name, tags)| ServiceStub {
-                    service_name,
-                    tags: tags.into_iter().collect(),
-                })
-                .collect(),
-        })
-        .collect();
-    ctx.json(&shown, meta)
+    let page = listing.page(
+        tags,
+        |((namespace, name), _)| Key::Name(namespace, name),
+        &[],
+        as_value,
+    )?;
+    let namespaces = page.items.chunk_by(|(a, _), (b, _)| a.0 == b.0);
+    let shown = namespaces.map(|services| ServiceNamespaceStub {
+        namespace: services[0].0.0.clone(),
+        services: (services.iter())
+            .map(|((_, name), tags)| ServiceStub {
+                service_name: name.clone(),
+                tags: tags.iter().cloned().collect(),
+            })
+            .collect(),
+    });
+    ctx.json(&shown.collect::<Vec<_>>(), meta.next(page.next_token))
+}
+
+/// Responds with the instances that the query parameters select.
+pub(super) fn instances(
+    ctx: &Ctx,
+    found: &[crate::model::ServiceRegistration],
+    meta: Meta,
+) -> Result<Response, HttpError> {
+    let shown = found.iter().map(convert::service);
+    super::list::page(ctx, shown, meta, |s| Key::Name(&s.namespace, &s.id))
 }
 
 /// `/v1/service/<name>` and `/v1/service/<name>/<id>`

@@ -9,6 +9,7 @@ use crate::http::context::Ctx;
 use crate::http::dto::convert;
 use crate::http::dto::sign_in as dto;
 use crate::http::error::HttpError;
+use crate::http::page::Key;
 use crate::http::respond::Meta;
 use crate::model::acl::{AclObjects, AclRead, AclWrite};
 use crate::model::sign_in::{
@@ -17,7 +18,7 @@ use crate::model::sign_in::{
 };
 
 use super::acl::{done, read, unexpected, write, written_token};
-use super::{id_of, uuid_of};
+use super::{id_of, list, uuid_of};
 
 async fn read_sign_in(ctx: &Ctx, which: SignInRead) -> Result<(SignInObjects, Meta), HttpError> {
     match read(ctx, AclRead::SignIn(which)).await? {
@@ -37,8 +38,8 @@ pub(super) async fn methods(ctx: &Ctx) -> Result<Response, HttpError> {
     let named = found
         .iter()
         .filter(|method| method.name.starts_with(prefix));
-    let shown: Vec<_> = named.map(convert::auth_method_stub).collect();
-    ctx.json(&shown, meta)
+    let shown = named.map(convert::auth_method_stub);
+    list::page(ctx, shown, meta, |one| Key::Text(&one.name))
 }
 
 /// `/v1/acl/auth-method` and `/v1/acl/auth-method/<name>`
@@ -96,8 +97,8 @@ pub(super) async fn rules(ctx: &Ctx) -> Result<Response, HttpError> {
     let named = found
         .iter()
         .filter(|rule| rule.id.to_string().starts_with(prefix));
-    let shown: Vec<_> = named.map(convert::binding_rule_stub).collect();
-    ctx.json(&shown, meta)
+    let shown = named.map(convert::binding_rule_stub);
+    list::page(ctx, shown, meta, |one| Key::Text(&one.id))
 }
 
 /// `/v1/acl/binding-rule` and `/v1/acl/binding-rule/<id>`

@@ -12,11 +12,13 @@ use uuid::Uuid;
 use super::client::unexpected;
 use super::{csi, volume_claim};
 use crate::http::context::{Ctx, body};
+use crate::http::dto::client::IndexOnly;
 use crate::http::dto::volume::{
     HostVolume, HostVolumeRequest, HostVolumeResponse, VolumeCapability,
 };
 use crate::http::error::HttpError;
-use crate::http::respond::{self, Meta};
+use crate::http::page::Key;
+use crate::http::respond::Meta;
 use crate::model::volume::CreatedVolume;
 use crate::model::{Capability, Namespace, Node, NodeId, NodeStatus, Purpose, Timestamp};
 use crate::rpc::{NodeRequest, NodeResponse, Query, Read};
@@ -82,34 +84,37 @@ pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     if ctx.params.text("type") != "host" {
         return csi::volumes(ctx).await;
     }
-    let purpose = purpose(ctx, Capability::HostVolumeRead);
-    let reply = ctx.read_to(purpose, Read::Nodes).await?;
-    let meta = Meta::of(&reply);
-    let nodes = body!(reply, Nodes);
+    let (volumes, meta) = read(ctx).await?;
     let wanted = |parameter: &str, value: &str| {
         let given = ctx.params.text(parameter);
         given.is_empty() || given == value
     };
-    let namespace = ctx.namespaces();
-    let mut volumes = Vec::new();
-    for node in &nodes {
-        for volume in &node.created_volumes {
-            let denied = check_access(ctx, volume, Capability::HostVolumeRead).await;
-            if denied.is_ok() {
-                volumes.push(to_dto(node, volume));
-            }
-        }
-    }
     let shown = volumes.into_iter().filter(|volume| {
         wanted("node_id", &volume.node_id)
             && wanted("node_pool", &volume.node_pool)
             && wanted("plugin_id", &volume.plugin_id)
             && volume.id.starts_with(ctx.params.text("prefix"))
-            && namespace
-                .as_ref()
-                .is_none_or(|n| n.as_str() == volume.namespace)
     });
-    ctx.json(&shown.collect::<Vec<_>>(), meta)
+    super::list::page(ctx, shown, meta, |one| Key::Name(&one.namespace, &one.id))
+}
+
+/// The volumes in the requested namespace that the caller may read.
+pub(super) async fn read(ctx: &Ctx) -> Result<(Vec<HostVolume>, Meta), HttpError> {
+    let purpose = purpose(ctx, Capability::HostVolumeRead);
+    let reply = ctx.read_to(purpose, Read::Nodes).await?;
+    let (meta, namespace) = (Meta::of(&reply), ctx.namespaces());
+    let mut volumes = Vec::new();
+    for node in &body!(reply, Nodes) {
+        for volume in &node.created_volumes {
+            let checked = check_access(ctx, volume, Capability::HostVolumeRead).await;
+            if checked.is_ok()
+                && (namespace.as_ref()).is_none_or(|n| n.as_str() == volume.namespace)
+            {
+                volumes.push(to_dto(node, volume));
+            }
+        }
+    }
+    Ok((volumes, meta))
 }
 
 /// `/v1/volume/host/…`
@@ -324,9 +329,11 @@ async fn delete(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
     }
     let is_gone = |node: &Arc<Node>| {
         let mut left = node.created_volumes.iter();
-        left.all(|left| left.id != volume.id).then_some(())
+        left.all(|left| left.id != volume.id)
+            .then_some(node.modify_index)
     };
-    await_node(ctx, &purpose, node.id, is_gone).await?;
+    let index = await_node(ctx, &purpose, node.id, is_gone).await?;
+    let index = index.unwrap_or(node.modify_index);
     volume_claim::release(ctx, volume.id).await?;
-    Ok(respond::empty(None))
+    ctx.json(&IndexOnly { index }, Meta::written(index))
 }

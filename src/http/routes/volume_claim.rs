@@ -7,6 +7,7 @@ use uuid::Uuid;
 use crate::http::context::{Ctx, body, unexpected_reply};
 use crate::http::dto::volume::VolumeClaim;
 use crate::http::error::HttpError;
+use crate::http::page::Key;
 use crate::http::respond::{self, Meta};
 use crate::model::access::{Capability, Purpose};
 use crate::model::operation::DeleteVolumeClaim;
@@ -52,7 +53,7 @@ async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
             && wanted("volume_name", &claim.volume_name)
             && claim.id.starts_with(ctx.params.text("prefix"))
     });
-    ctx.json(&shown.collect::<Vec<_>>(), meta)
+    super::list::page(ctx, shown, meta, |one| Key::Name(&one.namespace, &one.id))
 }
 
 async fn delete(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {

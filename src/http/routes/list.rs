@@ -1,0 +1,36 @@
+//! Responds with lists that are filtered and paged as the request says.
+
+use axum::response::Response;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::as_value;
+use crate::http::context::Ctx;
+use crate::http::error::HttpError;
+use crate::http::fields::fields_of;
+use crate::http::page::{Key, Listing};
+use crate::http::respond::Meta;
+
+/// Responds with a page of `items`, in the order of their keys. The filter applies to their JSON.
+pub(super) fn page<T: Clone + Serialize + DeserializeOwned>(
+    ctx: &Ctx,
+    items: impl IntoIterator<Item = T>,
+    meta: Meta,
+    key: impl for<'k> Fn(&'k T) -> Key<'k>,
+) -> Result<Response, HttpError> {
+    page_as(ctx, items, meta, key, T::clone)
+}
+
+/// [`page`] of items whose JSON is that of what `convert` returns.
+pub(super) fn page_as<T: Clone, J: Serialize + DeserializeOwned>(
+    ctx: &Ctx,
+    items: impl IntoIterator<Item = T>,
+    meta: Meta,
+    key: impl for<'k> Fn(&'k T) -> Key<'k>,
+    convert: impl Fn(&T) -> J,
+) -> Result<Response, HttpError> {
+    let show = |item: &T| as_value(&convert(item));
+    let page = Listing::of(&ctx.params)?.page(items, key, fields_of::<J>(), show)?;
+    let shown: Vec<J> = page.items.iter().map(convert).collect();
+    ctx.json(&shown, meta.next(page.next_token))
+}
