@@ -359,7 +359,9 @@ impl AgentApi for LocalAgent {
         async move {
             let tries = addrs.iter().map(|addr| self.components.joiner.join(addr));
             let results = futures_util::future::join_all(tries).await;
-            let joined = results.iter().filter(|r| r.is_ok()).count();
+            // An agent is a member of its own cluster already.
+            let failed = results.iter().filter_map(|r| r.as_ref().err());
+            let joined = results.len() - failed.filter(|error| !error.is_own()).count();
             let failures = results.into_iter().filter_map(Result::err);
             let failures: Vec<_> = failures.map(|e| e.to_string()).collect();
             match joined {

@@ -351,13 +351,13 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     (
         "telemetry.publish_allocation_metrics",
         Supported(
-            "Adds the CPU and memory usage of this node's allocations to `/v1/metrics`. Default `false`.",
+            "Adds the CPU and memory usage of this node's allocations to `/v1/metrics`. Default `false`; `true` with `dev`.",
         ),
     ),
     (
         "telemetry.publish_node_metrics",
         Supported(
-            "Adds the CPU, memory and disk usage of the machine to `/v1/metrics`. Default `false`.",
+            "Adds the CPU, memory and disk usage of the machine to `/v1/metrics`. Default `false`; `true` with `dev`.",
         ),
     ),
     (
