@@ -84,7 +84,7 @@ fn candidates(env: &Environment, words: &[String]) -> Vec<CompletionCandidate> {
     let Some(typed) = go_flags::normalize(command, rest, interspersed) else {
         return Vec::new();
     };
-    if command.has_subcommands() && !rest.is_empty() {
+    if cmd::is_group(command) && !rest.is_empty() {
         return Vec::new();
     }
     if let Some(source) = Source::new(env, &typed) {

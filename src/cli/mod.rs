@@ -105,7 +105,7 @@ fn execute(ctx: &mut Ctx, words: &[String]) -> u8 {
     };
     let (command, depth) = cmd::find(&root, words);
     let (names, rest) = words.split_at(depth);
-    if command.has_subcommands() {
+    if cmd::is_group(command) {
         return incomplete(ctx, command, names, rest);
     }
     let name = names.join(" ");
@@ -155,8 +155,7 @@ fn help(ctx: &mut Ctx, root: &clap::Command, words: &[String]) -> u8 {
 /// Prints an error or the help of `group`, because `rest` is not one of its commands.
 fn incomplete(ctx: &mut Ctx, group: &clap::Command, names: &[String], rest: &[String]) -> u8 {
     let words: Vec<String> = names.iter().chain(rest).cloned().collect();
-    if let Some(name) = usage::unsupported(&words) {
-        let text = format!("`tumen {name}` is not supported yet.");
+    if let Some(text) = usage::unsupported(&words) {
         ctx.err.println(text);
         return 1;
     }

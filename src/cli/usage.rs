@@ -16,30 +16,27 @@ const COMMON: &[&str] = &[
     "demo", "run", "stop", "status", "why", "alloc", "job", "node", "agent", "testnet",
 ];
 
-/// Nomad's commands that are not supported yet.
+/// The commands of Nomad Enterprise that are not supported.
 const UNSUPPORTED: &[&str] = &[
-    "check",
     "license",
-    "plugin",
     "recommendation",
     "sentinel",
-    "setup",
     "alloc pause",
-    "operator client-state",
-    "operator snapshot redact",
-    "operator snapshot state",
     "operator utilization",
-    "operator raft info",
-    "operator raft logs",
-    "operator raft state",
-    "operator raft migrate-backend",
 ];
 
-/// The unsupported Nomad command that `words` start with.
-pub fn unsupported(words: &[String]) -> Option<&'static str> {
+/// Nomad's commands that are only for CSI volumes.
+const CSI: &[&str] = &["volume deregister", "volume detach", "volume snapshot"];
+
+/// The error for the unsupported Nomad command that `words` start with.
+pub fn unsupported(words: &[String]) -> Option<String> {
     let line = words.join(" ");
     let named = |name: &&&str| line == **name || line.starts_with(&format!("{name} "));
-    UNSUPPORTED.iter().find(named).copied()
+    let (name, reason) = match UNSUPPORTED.iter().find(named) {
+        Some(name) => (name, "it is a command of Nomad Enterprise"),
+        None => (CSI.iter().find(named)?, "there are no CSI volumes"),
+    };
+    Some(format!("`tumen {name}` is not supported: {reason}."))
 }
 
 /// All top-level commands, the common ones first.
@@ -184,7 +181,7 @@ mod tests {
     #[test]
     fn unsupported_commands_do_not_exist() {
         let root = cmd::root();
-        for name in UNSUPPORTED {
+        for name in UNSUPPORTED.iter().chain(CSI) {
             let words = name.split(' ');
             let found = words
                 .clone()

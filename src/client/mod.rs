@@ -99,12 +99,12 @@ use node_meta::{Meta, NodeMeta};
 use node_registration::{
     NodeUpdater, Registration, add_attributes, disk_total_mb, fingerprint_node,
 };
-use state_db::{AllocRecord, StateDb};
 use task_templates::cluster_values;
 use usage_history::UsageHistory;
 use vault::Vault;
 
 pub use identity::{Identity, load as load_existing_identity, load_or_create as load_identity};
+pub use state_db::{AllocRecord, StateDb};
 pub use task_env::TaskPaths;
 pub use task_templates::TemplateConfig;
 pub use vault::VaultConfig;

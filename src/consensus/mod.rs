@@ -16,6 +16,7 @@
 //! | `read_barrier` | confirms leadership before a linearizable read |
 //! | `timing`, `distance` | Raft's timers; the round trips that they follow |
 //! | `recovery` | recovers a cluster that has lost its quorum, offline |
+//! | `inspect` | reads a Raft directory for an operator |
 //! | `disk_failure` | what happens when the disk fails |
 //! | `log` | the write-ahead log, in segments |
 //! | `state_machine`, `snapshot*` | applies entries; writes, sends and installs snapshots |
@@ -38,6 +39,7 @@ mod distance;
 mod error;
 mod failover;
 mod identity;
+mod inspect;
 mod last_contact;
 mod leadership;
 mod log;
@@ -87,6 +89,7 @@ use types::{Proposal, Raft, TypeConfig};
 
 pub use error::{Leader, MembershipError, ProposeError, ReadError, StartError, TransferError};
 pub use identity::IdentityError;
+pub use inspect::{EntryContent, LogEntry, RaftInfo, read_entries, read_info, read_state};
 pub use leadership::Leadership;
 pub use log::{LogConfig, LogError};
 pub use network::AddressResolver;

@@ -72,6 +72,8 @@ pub enum RecoveryError {
     NotVoter(ServerId),
     #[error("the log lacks the entries between {snapshot} and {log}")]
     Gap { snapshot: u64, log: u64 },
+    #[error("the state at entry {until} is gone: the snapshot is that of entry {snapshot}")]
+    BeforeSnapshot { until: u64, snapshot: u64 },
     #[error(transparent)]
     Start(#[from] StartError),
     #[error(transparent)]
@@ -94,7 +96,7 @@ pub enum RecoveryError {
     },
 }
 
-fn failed(what: &'static str) -> impl Fn(io::Error) -> RecoveryError {
+pub(super) fn failed(what: &'static str) -> impl Fn(io::Error) -> RecoveryError {
     move |source| RecoveryError::Io { what, source }
 }
 
@@ -161,7 +163,7 @@ async fn rewrite(
     known: Identity,
     mut voters: BTreeMap<ServerId, Peer>,
 ) -> Result<(u64, u64, BTreeMap<ServerId, Peer>), RecoveryError> {
-    let (mut state, last, peers) = replay(log, files).await?;
+    let (mut state, last, peers) = replay(log, files, u64::MAX).await?;
     let Some(last) = last else {
         return Err(RecoveryError::NoCluster(files.dir.clone()));
     };
@@ -193,11 +195,12 @@ async fn rewrite(
     Ok((last.index, next.index, voters))
 }
 
-/// The state after all entries in the directory, committed or not, with the servers that were
-/// members then.
-async fn replay(
+/// The state after the newest snapshot and the entries up to the index `until`, committed or not,
+/// with the servers that were members then.
+pub(super) async fn replay(
     log: &mut LogStore,
     files: &SnapshotFiles,
+    until: u64,
 ) -> Result<(State, Option<LogId>, BTreeMap<ServerId, Peer>), RecoveryError> {
     let reading = failed("read the log");
     let newest = files.newest().await.map_err(failed("read the snapshots"))?;
@@ -215,7 +218,7 @@ async fn replay(
             log: index(purged) + 1,
         });
     }
-    let end = end.map_or(0, |id| id.index + 1);
+    let end = end.map_or(0, |id| id.index.min(until) + 1);
     let mut next = last.map_or(0, |id| id.index + 1);
     while next < end {
         let entries = log.limited_get_log_entries(next, end).await;
@@ -245,7 +248,7 @@ async fn replay(
     Ok((state, last, peers))
 }
 
-fn peers_of(membership: &Membership) -> BTreeMap<ServerId, Peer> {
+pub(super) fn peers_of(membership: &Membership) -> BTreeMap<ServerId, Peer> {
     let nodes = membership.nodes();
     nodes.map(|(id, peer)| (*id, peer.clone())).collect()
 }

@@ -119,11 +119,15 @@ pub(super) fn dump(t: &Tables) -> Vec<u8> {
         namespaces: t.namespaces.rows().cloned().collect(),
         quotas: t.namespaces.quotas().cloned().collect(),
     };
-    let body = t.level.encode(&dump);
+    encode(t.level, &dump)
+}
+
+fn encode(level: Level, dump: &Dump) -> Vec<u8> {
+    let body = level.encode(dump);
     let body = body.expect("commands of a level store nothing that needs a newer one");
     let mut bytes = Vec::with_capacity(HEADER_LEN + body.len());
     bytes.extend(MAGIC);
-    bytes.extend(version(t.level).to_le_bytes());
+    bytes.extend(version(level).to_le_bytes());
     bytes.extend(crc32c::crc32c(&body).to_le_bytes());
     bytes.extend(body);
     bytes
@@ -153,6 +157,28 @@ pub(super) fn restore_at(bytes: &[u8], level: Level, index: Index) -> Result<Tab
         });
     }
     Ok(build_tables(level, dump))
+}
+
+/// A dump without what gives access to the cluster. `random` returns the replacements of secrets.
+pub(super) fn redact(bytes: &[u8], random: &dyn Fn() -> Uuid) -> Result<Vec<u8>, RestoreError> {
+    let (level, mut dump) = decode(bytes)?;
+    for token in &mut dump.acl.tokens {
+        token.secret.0 = random();
+    }
+    for node in &mut dump.nodes {
+        node.secret = random();
+    }
+    for lock in dump.variables.iter_mut().flat_map(|v| &mut v.meta.lock) {
+        lock.id = random();
+    }
+    for method in &mut dump.acl.auth_methods {
+        *method = method.clone().redacted();
+    }
+    dump.acl.one_time.clear();
+    // These have copies of secrets.
+    dump.requests.clear();
+    dump.restore_upload = None;
+    Ok(encode(level, &dump))
 }
 
 /// The objects in a dump by kind, with their number and size.

@@ -137,6 +137,11 @@ impl State {
         dump::contents(bytes)
     }
 
+    /// A dump without what gives access to the cluster. `random` returns the replacements of secrets.
+    pub fn redact(bytes: &[u8], random: &dyn Fn() -> uuid::Uuid) -> Result<Vec<u8>, RestoreError> {
+        dump::redact(bytes, random)
+    }
+
     /// Continues at `log_index` and marks everything as changed there, so that readers and clients
     /// read it again. The index must be higher than any that they may have seen.
     pub fn mark_all_changed(&mut self, log_index: Index) {

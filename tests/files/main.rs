@@ -17,6 +17,8 @@ mod data;
 mod debug;
 mod events;
 mod identities;
+mod inspection;
+mod lists;
 mod namespaces;
 mod operations;
 #[path = "../common/ports.rs"]
@@ -27,6 +29,7 @@ mod quotas;
 mod real_vault;
 mod secrets;
 mod sign_in;
+mod stored_state;
 mod vault;
 mod vault_program;
 mod vault_server;

@@ -135,3 +135,30 @@ fn an_agent_gives_its_log_to_another_only_for_a_token() {
         );
     }
 }
+
+#[test]
+fn job_init_writes_a_template_of_the_cluster() {
+    let agent = Agent::start("");
+    let script = "tumen var put nomad/job-templates/web template='job \"web\" {}' >/dev/null
+        tumen job init -list-templates
+        tumen job init -template=web web.hcl
+        cat web.hcl
+        tumen job init -connect mesh.hcl >/dev/null
+        grep -q sidecar_service mesh.hcl";
+    assert_eq!(
+        agent.shell(script),
+        "web\nExample job file written to web.hcl\njob \"web\" {}"
+    );
+}
+
+#[test]
+fn a_dev_agent_joins_itself_and_publishes_the_usage_of_its_machine() {
+    let agent = Agent::start("");
+    let own = agent.api("/v1/agent/servers")[0].clone();
+    let own = own.as_str().unwrap();
+    agent.ok(&["node", "config", "-update-servers", own]);
+    let joined = agent.ok(&["server", "join", own]);
+    assert!(joined.starts_with("Joined 1 "), "{joined}");
+    let metrics = agent.ok(&["operator", "metrics", "-format=prometheus"]);
+    assert!(metrics.contains("nomad_client_host_memory"), "{metrics}");
+}

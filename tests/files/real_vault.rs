@@ -252,3 +252,38 @@ job "leased" {
     let states = &agent.api(&format!("/v1/allocation/{id}"))["TaskStates"];
     assert_eq!(states["t"]["Restarts"], 0);
 }
+
+#[test]
+fn after_setup_a_job_reads_only_its_own_secrets() {
+    let Some(vault) = Vault::start(&[]) else {
+        return;
+    };
+    let agent = vault.agent("");
+    let setup = |flags: &str| {
+        let address = &vault.address;
+        agent.shell(&format!(
+            "VAULT_ADDR={address} VAULT_TOKEN=root tumen setup vault {flags}"
+        ))
+    };
+    let has_method = || vault.ok(&["auth", "list"]).contains("jwt-nomad");
+    assert!(setup("<<<n").ends_with("Nothing was changed.\n") && !has_method());
+    assert!(setup("-y").contains("Created the role nomad-workloads"));
+    assert!(!setup("-y").contains("Created"));
+    vault.ok(&["kv", "put", "secret/default/own/db", "password=s3cret"]);
+    vault.ok(&["kv", "put", "secret/default/other/db", "password=x"]);
+    let read = |job: &str| {
+        let url = format!("{}/v1/secret/data/default/{job}/db", vault.address);
+        format!("curl -so /dev/null -w '%%{{http_code}} ' -H X-Vault-Token:$VAULT_TOKEN {url}")
+    };
+    let job = format!(
+        "job \"own\" {{\n type = \"batch\"\n group \"g\" {{\n task \"t\" {{\n vault {{}}\n \
+         driver = \"raw_exec\"\n config {{\n command = \"/bin/sh\"\n \
+         args = [\"-c\", \"{}; {}\"]\n }}\n }}\n }}\n}}",
+        read("own"),
+        read("other")
+    );
+    agent.submit(&job, &[]);
+    assert_eq!(agent.output("own"), "200 403 ");
+    setup("-y -destroy");
+    assert!(!has_method());
+}

@@ -6,7 +6,11 @@ use clap::{Args as _, FromArgMatches as _};
 
 use crate::model::ConfigValue;
 
+use super::key_flags::KeyFlags;
 use super::settings::{Place, Settings};
+
+/// The address of `vault server -dev`.
+const DEV_VAULT: &str = "http://127.0.0.1:8200";
 
 /// Run an agent
 ///
@@ -16,6 +20,15 @@ pub struct AgentArgs {
     /// Run a server and a client in one process; all tasks and data are removed on exit
     #[arg(long, require_equals = true)]
     pub dev: Option<bool>,
+    /// Same as -dev: the service mesh needs nothing more
+    #[arg(long, require_equals = true)]
+    pub dev_connect: Option<bool>,
+    /// Same as -dev: Consul is not used
+    #[arg(long, require_equals = true)]
+    pub dev_consul: Option<bool>,
+    /// Like -dev, and tasks use the Vault at http://127.0.0.1:8200 or -vault-address
+    #[arg(long, require_equals = true)]
+    pub dev_vault: Option<bool>,
     /// File, or directory of *.hcl and *.json files; later ones override earlier ones
     #[arg(long, value_name = "PATH")]
     pub config: Vec<PathBuf>,
@@ -102,6 +115,8 @@ pub struct AgentArgs {
     /// Network interface on which the ports of tasks are published
     #[arg(long, value_name = "NAME")]
     pub network_interface: Option<String>,
+    #[command(flatten)]
+    pub keys: KeyFlags,
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {
@@ -130,8 +145,14 @@ impl AgentArgs {
             let items = values.iter().cloned().map(ConfigValue::String);
             (!values.is_empty()).then(|| ConfigValue::List(items.collect()))
         };
+        let dev_modes = [self.dev_connect, self.dev_consul, self.dev_vault];
+        let dev = dev_modes.contains(&Some(true)).then_some(true).or(self.dev);
+        let dev_vault = self.dev_vault.filter(|on| *on);
+        let vault_address = dev_vault.map(|_| DEV_VAULT.to_owned());
         let flags = [
-            ("dev", "dev", boolean(self.dev)),
+            ("dev", "dev", boolean(dev)),
+            ("dev-vault", "vault.enabled", boolean(dev_vault)),
+            ("dev-vault", "vault.address", text(&vault_address)),
             ("server", "server.enabled", boolean(self.server)),
             ("client", "client.enabled", boolean(self.client)),
             ("bind", "bind_addr", text(&self.bind)),
@@ -181,6 +202,7 @@ impl AgentArgs {
                 settings.set(key, value, Place::Flag(flag));
             }
         }
+        self.keys.set(&mut settings);
         for (key, value) in &self.meta {
             let value = ConfigValue::String(value.clone());
             settings.set(format!("client.meta.{key}"), value, Place::Flag("meta"));

@@ -17,6 +17,7 @@ mod host_network;
 mod ingress;
 mod job_templates;
 mod json;
+mod key_flags;
 mod keys;
 mod logging;
 mod names;

@@ -1,10 +1,9 @@
-//! `version`, `ui`, `monitor` and `system …`
+//! `version`, `ui` and `system …`
 
 use crate::cli::api_config::GeneralFlags;
 use crate::cli::context::Ctx;
 use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
 use crate::cli::http_client::escape;
-use crate::cli::lookup;
 
 commands! {
     /// `system …`
@@ -97,56 +96,5 @@ fn summaries(ctx: &mut Ctx, args: &SummariesArgs) -> CommandResult {
         .put("/v1/system/reconcile/summaries")
         .send()
         .context("Error running system summary reconciliation")?;
-    Ok(OK)
-}
-
-/// Stream the log of an agent
-///
-/// Runs until it is interrupted.
-#[derive(Debug, clap::Args)]
-pub struct MonitorArgs {
-    /// Lowest level to show: trace, debug, info, warn or error
-    #[arg(long, value_name = "LEVEL", default_value = "info")]
-    log_level: String,
-    /// Show the log of the client with this name or node id
-    #[arg(long, value_name = "NODE")]
-    node_id: Option<String>,
-    /// Show the log of the server with this name or id
-    #[arg(long, value_name = "SERVER")]
-    server_id: Option<String>,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-    /// Accepted for compatibility; has no effect
-    #[arg(long = "log-include-location")]
-    _log_include_location: bool,
-    #[command(flatten)]
-    general: GeneralFlags,
-}
-
-pub fn monitor(ctx: &mut Ctx, args: &MonitorArgs) -> CommandResult {
-    let client = ctx.client(&args.general)?;
-    let is_prefix =
-        |id: &str| id.len() < 36 && id.chars().all(|c| c.is_ascii_hexdigit() || c == '-');
-    // A name such as `c1` looks like the beginning of an id, too.
-    let node = args
-        .node_id
-        .as_ref()
-        .filter(|id| id.len() >= 8 && is_prefix(id));
-    let node = node
-        .and_then(|prefix| lookup::node(&client, prefix, "").ok())
-        .map(|node| node.id);
-    let call = client
-        .get("/v1/agent/monitor")
-        .query("log_level", &args.log_level)
-        .query("log_json", args.json)
-        .query("plain", true)
-        .query_opt("node_id", node.or(args.node_id.clone()))
-        .query_opt("server_id", args.server_id.as_ref());
-    call.copy_to(&mut ctx.out).map_err(|error| {
-        CommandError::new(format!(
-            "==> Error starting monitor: {error}\n==> For additional help try 'tumen monitor -help'"
-        ))
-    })?;
     Ok(OK)
 }

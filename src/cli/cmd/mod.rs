@@ -32,7 +32,9 @@ pub mod agent;
 pub mod alloc;
 pub mod authority;
 mod autopilot;
+mod check;
 pub mod completion;
+mod data_dir;
 mod debug;
 pub mod demo;
 pub mod deployment;
@@ -42,9 +44,11 @@ pub mod job;
 pub mod join_token;
 pub mod keyring;
 pub mod misc;
+mod monitor;
 pub mod namespace;
 pub mod node;
 pub mod operator;
+mod plugin;
 pub mod quota;
 pub mod raft;
 pub mod recovery;
@@ -54,6 +58,7 @@ pub mod scheduler;
 pub mod secure;
 pub mod server;
 pub mod service;
+mod setup;
 pub mod snapshot;
 pub mod status;
 pub mod testnet;
@@ -103,6 +108,9 @@ commands! {
         /// Create and delete host volumes
         #[command(subcommand)]
         Volume(volume::Command) => volume::Command::run,
+        /// List CSI plugins
+        #[command(subcommand)]
+        Plugin(plugin::Command) => plugin::Command::run,
         /// Manage namespaces
         #[command(subcommand)]
         Namespace(namespace::Command) => namespace::Command::run,
@@ -124,13 +132,17 @@ commands! {
         /// Run test clusters of real processes on this machine
         #[command(subcommand)]
         Testnet(testnet::Command) => testnet::Command::run,
+        /// Set up other programs for this cluster
+        #[command(subcommand)]
+        Setup(setup::Command) => setup::Command::run,
         Login(acl::login::LoginArgs) => acl::login::login,
         Agent(agent::AgentArgs) => agent::agent,
         AgentInfo(server::AgentInfoArgs) => server::agent_info,
+        Check(check::CheckArgs) => check::check,
         /// Check the configuration files of agents
         #[command(subcommand)]
         Config(agent::ConfigCommand) => agent::ConfigCommand::run,
-        Monitor(misc::MonitorArgs) => misc::monitor,
+        Monitor(monitor::MonitorArgs) => monitor::monitor,
         Fmt(fmt::FmtArgs) => fmt::fmt,
         Ui(misc::UiArgs) => misc::ui,
         Version(misc::VersionArgs) => misc::version,
@@ -185,6 +197,11 @@ pub fn find<'a>(root: &'a clap::Command, words: &[String]) -> (&'a clap::Command
         }
     }
     (found, words.len())
+}
+
+/// Whether it does nothing without one of its commands.
+pub fn is_group(command: &clap::Command) -> bool {
+    command.is_subcommand_required_set() || command.get_name() == "tumen"
 }
 
 /// Whether the command accepts flags after arguments too, which Nomad's commands do not.

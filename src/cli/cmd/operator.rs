@@ -6,8 +6,8 @@ use std::time::Duration;
 use hyper::Method;
 
 use super::{
-    authority, autopilot, debug, join_token, keyring, raft, root_keyring, scheduler, secure,
-    snapshot,
+    authority, autopilot, data_dir, debug, join_token, keyring, raft, root_keyring, scheduler,
+    secure, snapshot,
 };
 use crate::cli::api_config::GeneralFlags;
 use crate::cli::context::Ctx;
@@ -48,6 +48,7 @@ commands! {
         Scheduler(scheduler::Command) => scheduler::Command::run,
         Api(ApiArgs) => api,
         Metrics(MetricsArgs) => metrics,
+        ClientState(data_dir::ClientStateArgs) => data_dir::client_state,
         Debug(debug::DebugArgs) => debug::debug,
     }
 }

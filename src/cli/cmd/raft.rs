@@ -1,5 +1,6 @@
 //! `operator raft …`
 
+use super::data_dir;
 use super::recovery::{self, BootstrapResetArgs, RecoverArgs};
 use crate::cli::api_config::GeneralFlags;
 use crate::cli::context::Ctx;
@@ -13,6 +14,10 @@ commands! {
         ListPeers(ListPeersArgs) => list_peers,
         RemovePeer(RemovePeerArgs) => remove_peer,
         TransferLeadership(TransferArgs) => transfer_leadership,
+        Info(data_dir::InfoArgs) => data_dir::info,
+        Logs(data_dir::LogsArgs) => data_dir::logs,
+        State(data_dir::StateArgs) => data_dir::state,
+        MigrateBackend(data_dir::MigrateArgs) => data_dir::migrate_backend,
         Recover(RecoverArgs) => recovery::recover,
         BootstrapReset(BootstrapResetArgs) => recovery::bootstrap_reset,
     }

@@ -56,6 +56,9 @@ pub struct SetConfigArgs {
     /// Whether batch jobs may evict less important allocations
     #[arg(long, require_equals = true)]
     preempt_batch_scheduler: Option<bool>,
+    /// Must be 0: the scheduler has no such setting
+    #[arg(long, value_name = "N", value_parser = values::number::<u64>)]
+    node_limit_for_feasibility_checks: Option<u64>,
     /// Change it only if it has not been modified since this index
     #[arg(long, value_name = "INDEX", value_parser = values::number::<u64>)]
     check_index: Option<u64>,
@@ -112,6 +115,11 @@ fn get_config(ctx: &mut Ctx, args: &GetConfigArgs) -> CommandResult {
 
 /// Fails if the configuration was changed concurrently.
 fn set_config(ctx: &mut Ctx, args: &SetConfigArgs) -> CommandResult {
+    if args.node_limit_for_feasibility_checks.unwrap_or(0) != 0 {
+        return Err(CommandError::new(
+            "The option -node-limit-for-feasibility-checks is not supported: the scheduler has no such setting.",
+        ));
+    }
     let client = ctx.client(&args.general)?;
     let found: SchedulerConfigurationResponse = client
         .get(PATH)

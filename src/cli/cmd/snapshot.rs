@@ -1,10 +1,12 @@
 //! `operator snapshot …`
 
-use std::io::ErrorKind;
+use std::fs::File;
+use std::io::{ErrorKind, Write as _};
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::data_dir::SecretFlags;
 use crate::agent::offline;
 use crate::cli::api_config::GeneralFlags;
 use crate::cli::context::Ctx;
@@ -14,6 +16,7 @@ use crate::cli::output::{Pairs, table, warning};
 use crate::cli::{format, json};
 use crate::env::archive::{Archive, digest};
 use crate::http::dto::variable::RootKeyMeta;
+use crate::model::filter::Filter;
 
 /// The timeout for saving or restoring.
 const TIMEOUT: Duration = Duration::from_secs(900);
@@ -24,6 +27,8 @@ commands! {
         Save(SaveArgs) => save,
         Inspect(InspectArgs) => inspect,
         Restore(RestoreArgs) => restore,
+        State(StateArgs) => state,
+        Redact(RedactArgs) => redact,
     }
 }
 
@@ -37,6 +42,9 @@ pub struct SaveArgs {
     /// Allow a stale read from any server, even without a leader
     #[arg(long)]
     stale: bool,
+    /// Leave out what gives access to the cluster, as `operator snapshot redact` does
+    #[arg(long)]
+    redact: bool,
     #[command(flatten)]
     general: GeneralFlags,
 }
@@ -63,6 +71,29 @@ pub struct RestoreArgs {
     general: GeneralFlags,
 }
 
+/// Print the state in a snapshot file as JSON
+#[derive(Debug, clap::Args)]
+pub struct StateArgs {
+    /// Path of the snapshot
+    file: String,
+    /// Only objects that match this expression, such as 'JobID == "web"'
+    #[arg(long, value_name = "EXPRESSION")]
+    filter: Option<String>,
+    #[command(flatten)]
+    secrets: SecretFlags,
+}
+
+/// Remove what gives access to the cluster from a snapshot file
+///
+/// Replaces the secrets of tokens, nodes, auth methods and locks. The file is overwritten, and is of
+/// no use as a backup afterwards. Jobs stay as they are, with any secrets that are written in them;
+/// variables stay encrypted with keys that are in no snapshot.
+#[derive(Debug, clap::Args)]
+pub struct RedactArgs {
+    /// Path of the snapshot
+    file: String,
+}
+
 fn save(ctx: &mut Ctx, args: &SaveArgs) -> CommandResult {
     let name = args.file.clone();
     let name = name.unwrap_or_else(|| default_name(ctx.now()));
@@ -79,11 +110,52 @@ fn save(ctx: &mut Ctx, args: &SaveArgs) -> CommandResult {
     }
     Archive::unpack(&response.body)
         .map_err(|error| CommandError::new(format!("Error verifying snapshot file: {error}")))?;
-    let temporary = format!("{name}.unfinished");
-    std::fs::write(&temporary, &response.body)
-        .and_then(|()| std::fs::rename(&temporary, &name))
-        .map_err(|error| CommandError::new(format!("Error writing `{name}`: {error}")))?;
+    if args.redact {
+        write(&name, &redacted(&response.body)?)?;
+    } else {
+        write(&name, &response.body)?;
+    }
     ctx.println(format!("State file written to {name}"));
+    Ok(OK)
+}
+
+/// Writes a file completely or not at all. One that is replaced keeps its permissions.
+fn write(name: &str, content: &[u8]) -> Result<(), CommandError> {
+    let temporary = format!("{name}.unfinished");
+    let write = || {
+        let mut file = File::create(&temporary)?;
+        if let Ok(old) = std::fs::metadata(name) {
+            file.set_permissions(old.permissions())?;
+        }
+        file.write_all(content)?;
+        std::fs::rename(&temporary, name)
+    };
+    write().map_err(|error| CommandError::new(format!("Error writing `{name}`: {error}")))
+}
+
+fn redacted(file: &[u8]) -> Result<Vec<u8>, CommandError> {
+    offline::redact(file).map_err(|e| CommandError::new(format!("Error redacting snapshot: {e}")))
+}
+
+fn redact(ctx: &mut Ctx, args: &RedactArgs) -> CommandResult {
+    write(&args.file, &redacted(&open(&args.file)?)?)?;
+    ctx.println("Snapshot redacted");
+    Ok(OK)
+}
+
+fn state(ctx: &mut Ctx, args: &StateArgs) -> CommandResult {
+    let filter = args.filter.as_deref().map(Filter::parse).transpose();
+    let filter =
+        filter.map_err(|e| CommandError::new(format!("Invalid filter expression: {e}")))?;
+    let mut state = offline::snapshot_state(&open(&args.file)?, args.secrets.secrets())
+        .map_err(|error| CommandError::new(format!("Error reading snapshot: {error}")))?;
+    if let (Some(filter), Value::Object(kinds)) = (filter, &mut state) {
+        for objects in kinds.values_mut().filter_map(Value::as_array_mut) {
+            // Most kinds lack the fields of any one expression.
+            objects.retain(|object| filter.matches(object, &[]).unwrap_or(false));
+        }
+    }
+    ctx.println(json::pretty(&state));
     Ok(OK)
 }
 
@@ -102,9 +174,12 @@ fn read(path: &str) -> Result<Vec<u8>, String> {
     })
 }
 
+fn open(path: &str) -> Result<Vec<u8>, CommandError> {
+    read(path).map_err(|error| CommandError::new(format!("Error opening snapshot file: {error}")))
+}
+
 fn inspect(ctx: &mut Ctx, args: &InspectArgs) -> CommandResult {
-    let file = read(&args.file)
-        .map_err(|error| CommandError::new(format!("Error opening snapshot file: {error}")))?;
+    let file = open(&args.file)?;
     let (meta, contents) = offline::inspect(&file)
         .map_err(|error| CommandError::new(format!("Error inspecting snapshot: {error}")))?;
     let total: usize = contents.iter().map(|c| c.size).sum();

@@ -37,6 +37,9 @@ commands! {
 pub struct CreateArgs {
     /// Path of the volume's specification; `-` reads standard input
     path: String,
+    /// Accepted for compatibility: the volume is ready when the command ends
+    #[arg(long = "detach")]
+    _detach: bool,
     #[command(flatten)]
     general: GeneralFlags,
 }
@@ -55,9 +58,15 @@ pub struct RegisterArgs {
 pub struct StatusArgs {
     /// Id or prefix of a volume
     volume: Option<String>,
-    /// Must be `host`
+    /// `host`, or `csi`, of which there are none
     #[arg(long = "type", value_name = "TYPE", default_value = "host")]
     kind: String,
+    /// List only the volumes on the node with this id or prefix
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+    /// List only the volumes in this node pool
+    #[arg(long, value_name = "POOL")]
+    node_pool: Option<String>,
     /// Print full ids
     #[arg(long)]
     verbose: bool,
@@ -187,10 +196,23 @@ fn rows(found: &[HostVolume], verbose: bool) -> String {
 }
 
 fn status(ctx: &mut Ctx, args: &StatusArgs) -> CommandResult {
+    if args.kind == "csi" && args.volume.is_none() {
+        let none = ctx.print_formatted(&args.format, || Ok(serde_json::json!([])));
+        return none.unwrap_or_else(|| {
+            ctx.println(section("Container Storage Interface", "No CSI volumes"));
+            Ok(OK)
+        });
+    }
     require_host(&args.kind)?;
     let client = ctx.client(&args.general)?;
     let Some(prefix) = &args.volume else {
-        let found = volumes(&client, "")?;
+        let mut found = volumes(&client, "")?;
+        found.retain(|volume| {
+            volume
+                .node_id
+                .starts_with(args.node.as_deref().unwrap_or_default())
+                && (args.node_pool.as_ref()).is_none_or(|pool| *pool == volume.node_pool)
+        });
         if let Some(done) = ctx.print_formatted(&args.format, || {
             Ok(serde_json::to_value(&found).expect("plain data always has a JSON form"))
         }) {

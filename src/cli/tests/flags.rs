@@ -22,7 +22,7 @@ impl Tested {
         let names: Vec<String> = name.split(' ').map(str::to_owned).collect();
         let (command, depth) = cmd::find(root, &names);
         assert!(
-            depth == names.len() && !command.has_subcommands(),
+            depth == names.len() && !cmd::is_group(command),
             "the command `{name}` does not exist"
         );
         let required = command

@@ -79,9 +79,8 @@ fn arguments(command: &Command) -> String {
 fn commands<'a>(command: &'a Command, prefix: &str, out: &mut Vec<(String, &'a Command)>) {
     for inner in command.get_subcommands().filter(|c| !c.is_hide_set()) {
         let name = format!("{prefix}{}", inner.get_name());
-        if inner.has_subcommands() {
-            commands(inner, &format!("{name} "), out);
-        } else {
+        commands(inner, &format!("{name} "), out);
+        if !cmd::is_group(inner) {
             out.push((name, inner));
         }
     }

@@ -42,6 +42,12 @@ pub struct BootstrapArgs {
 /// Create a token
 #[derive(Debug, clap::Args)]
 pub struct CreateArgs {
+    /// File with the secret of the token, for -accessor; `-` reads standard input
+    #[arg(requires = "accessor")]
+    file: Option<String>,
+    /// Accessor id of the token, whose secret is in the file [default: a new id and secret]
+    #[arg(long, value_name = "ID", requires = "file")]
+    accessor: Option<String>,
     /// Name of the token
     #[arg(long)]
     name: Option<String>,
@@ -171,7 +177,10 @@ pub fn bootstrap(ctx: &mut Ctx, args: &BootstrapArgs) -> CommandResult {
 }
 
 fn create(ctx: &mut Ctx, args: &CreateArgs) -> CommandResult {
+    let secret = args.file.as_ref().map(|path| read_file(ctx, path));
     let token = AclToken {
+        accessor_id: args.accessor.clone().unwrap_or_default(),
+        secret_id: secret.transpose()?.map(|text| text.trim().to_owned()),
         name: args.name.clone().unwrap_or_default(),
         kind: args.kind.clone(),
         global: args.global,

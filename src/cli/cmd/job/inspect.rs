@@ -22,6 +22,9 @@ pub struct InspectArgs {
     /// Print the job file that was submitted
     #[arg(long)]
     hcl: bool,
+    /// With -hcl, print the values of its variables to standard error
+    #[arg(long, requires = "hcl")]
+    with_vars: bool,
     #[command(flatten)]
     format: FormatFlags,
     #[command(flatten)]
@@ -47,6 +50,9 @@ pub fn inspect(ctx: &mut Ctx, args: &InspectArgs) -> CommandResult {
             .query("version", history::version_of(&job));
         let submission: JobSubmission = call.read().context("Error retrieving the job's source")?;
         ctx.println(submission.source.trim_end());
+        if args.with_vars {
+            print_variables(ctx, &submission);
+        }
         return Ok(OK);
     }
     // A template gets the job itself; the JSON has the API's request format.
@@ -57,4 +63,14 @@ pub fn inspect(ctx: &mut Ctx, args: &InspectArgs) -> CommandResult {
     };
     ctx.println(text);
     Ok(OK)
+}
+
+/// Prints the variables that were given in files, then those of flags.
+fn print_variables(ctx: &mut Ctx, submission: &JobSubmission) {
+    if !submission.variables.trim().is_empty() {
+        ctx.err.println(submission.variables.trim());
+    }
+    for (name, value) in &submission.variable_flags {
+        ctx.err.println(format!("-var={name}={value}"));
+    }
 }

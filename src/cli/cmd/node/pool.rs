@@ -7,7 +7,7 @@ use crate::cli::api_config::GeneralFlags;
 use crate::cli::context::Ctx;
 use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
 use crate::cli::format;
-use crate::cli::http_client::{Client, PageFlags, escape};
+use crate::cli::http_client::{Client, PageFlags, Response, escape};
 use crate::cli::json::FormatFlags;
 use crate::cli::lookup::{self, Found};
 use crate::cli::output::{Pairs, section, table};
@@ -34,6 +34,8 @@ commands! {
 /// List node pools
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
+    #[command(flatten)]
+    page: PageFlags,
     #[command(flatten)]
     format: FormatFlags,
     #[command(flatten)]
@@ -106,6 +108,8 @@ pub struct JobsArgs {
     /// Name or prefix of the node pool
     node_pool: String,
     #[command(flatten)]
+    page: PageFlags,
+    #[command(flatten)]
     format: FormatFlags,
     #[command(flatten)]
     general: GeneralFlags,
@@ -133,15 +137,28 @@ fn rows(pools: &[NodePool]) -> String {
     table(["Name", "Description"]).rows(rows).render()
 }
 
+/// Prints the command for the next page, if there is one.
+fn name_next_page(ctx: &mut Ctx, page: &PageFlags, response: &Response, command: &str, pool: &str) {
+    if let Some(token) = &response.next_token {
+        let next = page.next(&format!("node pool {command}"), token);
+        ctx.println(format!("{next} {pool}").trim_end());
+    }
+}
+
 fn list(ctx: &mut Ctx, args: &ListArgs) -> CommandResult {
     let attempt = "Error querying node pools";
     let client = ctx.client(&args.general)?;
-    let response = client.get("/v1/node/pools").send().context(attempt)?;
+    let response = client
+        .get("/v1/node/pools")
+        .page(&args.page)
+        .send()
+        .context(attempt)?;
     if let Some(done) = ctx.print_formatted(&args.format, || response.json().context(attempt)) {
         return done;
     }
     let pools: Vec<NodePool> = response.json().context(attempt)?;
     ctx.println(rows(&pools));
+    name_next_page(ctx, &args.page, &response, "list", "");
     Ok(OK)
 }
 
@@ -191,6 +208,7 @@ fn nodes(ctx: &mut Ctx, args: &NodesArgs) -> CommandResult {
         None => ctx.println("No nodes"),
         Some(nodes) => ctx.println(status::rows_of_pool(&nodes, args.verbose)),
     }
+    name_next_page(ctx, &args.page, &response, "nodes", &pool.name);
     Ok(OK)
 }
 
@@ -199,7 +217,7 @@ fn jobs(ctx: &mut Ctx, args: &JobsArgs) -> CommandResult {
     let client = ctx.client(&args.general)?;
     let pool = find(&client, &args.node_pool)?;
     let path = format!("/v1/node/pool/{}/jobs", escape(&pool.name));
-    let response = client.get(path).send().context(attempt)?;
+    let response = client.get(path).page(&args.page).send().context(attempt)?;
     if let Some(done) = ctx.print_formatted(&args.format, || response.json().context(attempt)) {
         return done;
     }
@@ -211,6 +229,7 @@ fn jobs(ctx: &mut Ctx, args: &JobsArgs) -> CommandResult {
             ctx.println(lookup::job_list(ctx, &jobs, all));
         }
     }
+    name_next_page(ctx, &args.page, &response, "jobs", &pool.name);
     Ok(OK)
 }
 

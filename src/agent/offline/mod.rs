@@ -1,4 +1,8 @@
-//! Inspects snapshots, and recovers servers that have lost their quorum, without a running agent.
+//! Inspects snapshots and data directories, and recovers servers that have lost their quorum, without
+//! a running agent.
+
+mod data_dir;
+mod show;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,8 +12,10 @@ use crate::env::Env;
 use crate::env::archive::{Archive, ArchiveError, Meta};
 use crate::state::{RestoreError, State};
 
-pub use crate::consensus::{Peer, RecoveryError, RecoveryReport, ServerId};
+pub use crate::consensus::{Peer, RaftInfo, RecoveryError, RecoveryReport, ServerId};
 pub use crate::state::Content;
+pub use data_dir::{ReadError, client_state, find_raft_dir, raft_info, raft_log, raft_state};
+pub use show::Secrets;
 
 /// The directory of the Raft log, below the data directory.
 pub(super) fn raft_dir(data_dir: &Path) -> PathBuf {
@@ -30,6 +36,21 @@ pub fn inspect(file: &[u8]) -> Result<(Meta, Vec<Content>), InspectError> {
     let archive = Archive::unpack(file)?;
     let contents = State::contents(&archive.state)?;
     Ok((archive.meta, contents))
+}
+
+/// The state in a snapshot as JSON.
+pub fn snapshot_state(file: &[u8], secrets: Secrets) -> Result<serde_json::Value, InspectError> {
+    let state = State::restore(&Archive::unpack(file)?.state)?;
+    Ok(show::state(&state.snapshot(), secrets))
+}
+
+/// A snapshot without what gives access to the cluster.
+pub fn redact(file: &[u8]) -> Result<Vec<u8>, InspectError> {
+    let Archive { mut meta, state } = Archive::unpack(file)?;
+    let entropy = Env::real().entropy;
+    let state = State::redact(&state, &|| entropy.uuid())?;
+    meta.size = state.len() as u64;
+    Ok(Archive::pack(&meta, &state).map_err(ArchiveError::from)?)
 }
 
 /// Makes `voters` the members of a surviving server's cluster; if empty, the server is the only

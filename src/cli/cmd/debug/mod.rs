@@ -1,19 +1,23 @@
 //! `operator debug`: collects what is needed to find a problem.
 
+mod agents;
+
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use crate::cli::api_config::GeneralFlags;
 use crate::cli::context::Ctx;
 use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, Stream};
+use crate::cli::http_client::{ApiError, Client, Response, Stream};
 use crate::cli::values;
 use crate::env::archive::pack_files;
+use agents::{Agent, AgentFlags};
 
 /// What is read once: the files, and the paths of the API. None of it has environment variables, the
 /// contents of variables, or the output of tasks.
@@ -35,11 +39,20 @@ const STATE: &[(&str, &str)] = &[
     ("volumes.json", "/v1/volumes?type=host"),
 ];
 
+/// What is read once from each agent, besides its CPU profile.
+const OF_AGENT: &[(&str, &str)] = &[
+    ("agent-host.json", "/v1/agent/host"),
+    ("goroutine.prof", "/v1/agent/pprof/goroutine"),
+    ("goroutine-debug2.txt", "/v1/agent/pprof/goroutine?debug=2"),
+];
+
 /// Collect information about a problem
 ///
-/// Records the log and the metrics of the agent for a while, and writes them to an archive with lists of
-/// servers, nodes, jobs and allocations. The archive has no variables, no environment of tasks and none of
-/// their output; it does have names and addresses. Ctrl-C ends the recording early.
+/// Records the logs of servers and nodes and the metrics of the agent for a while. Writes them to an
+/// archive with profiles, data of the hosts, and lists of servers, nodes, jobs and allocations. The archive
+/// has no variables, no environment of tasks and none of their output; it does have names and addresses.
+/// Profiles and data of hosts need a token, or `enable_debug` where access is not controlled. Ctrl-C ends
+/// the recording early.
 #[derive(Debug, clap::Args)]
 pub struct DebugArgs {
     /// How long to record
@@ -51,6 +64,14 @@ pub struct DebugArgs {
     /// Lowest level of the log: trace, debug, info, warn or error
     #[arg(long, value_name = "LEVEL", default_value = "debug")]
     log_level: String,
+    /// Length of the CPU profiles, in whole seconds
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = values::duration)]
+    pprof_duration: Duration,
+    #[command(flatten)]
+    agents: AgentFlags,
+    /// Read the lists from any server, even without a leader
+    #[arg(long)]
+    stale: bool,
     /// Write a directory below this one instead of an archive
     #[arg(long, value_name = "PATH")]
     output: Option<String>,
@@ -66,36 +87,90 @@ struct Bundle {
 }
 
 impl Bundle {
-    /// Adds the response to a request, or its error.
-    fn fetch(&mut self, client: &Client, file: String, path: &str) {
-        match client.get(path).namespace("*").send() {
+    /// Adds a response, or its error.
+    fn add(&mut self, file: String, response: Result<Response, ApiError>) {
+        match response {
             Ok(response) => self.files.push((file, response.body.to_vec())),
-            Err(error) => self.errors.push_str(&format!("{file}: {error}\n")),
+            Err(error) => self.failed(&file, &error),
         }
+    }
+
+    fn failed(&mut self, file: &str, error: &ApiError) {
+        self.errors.push_str(&format!("{file}: {error}\n"));
+    }
+}
+
+/// A log that is being recorded.
+struct Log {
+    file: String,
+    /// `None` after its end.
+    stream: Option<Stream>,
+    text: Vec<u8>,
+}
+
+impl Log {
+    /// Opens the log of `agent`, or of the one that responds to the client.
+    async fn open(client: &Client, agent: Option<&Agent>, level: &str) -> Result<Self, ApiError> {
+        const PATH: &str = "/v1/agent/monitor";
+        let (call, file) = match agent {
+            Some(agent) => (
+                agent.get(client, PATH),
+                format!("{}/monitor.log", agent.dir),
+            ),
+            None => (client.get(PATH), "agent.log".to_owned()),
+        };
+        let stream = call.query("log_level", level).query("plain", true).stream();
+        Ok(Self {
+            file,
+            stream: Some(stream.await?),
+            text: Vec::new(),
+        })
+    }
+
+    async fn read_until(&mut self, time: Instant) {
+        while let Some(stream) = &mut self.stream {
+            match timeout_at(time, stream.next()).await {
+                Ok(Ok(Some(piece))) => self.text.extend_from_slice(&piece),
+                Ok(_) => self.stream = None,
+                Err(_) => return,
+            }
+        }
+        tokio::time::sleep_until(time).await;
     }
 }
 
 pub fn debug(ctx: &mut Ctx, args: &DebugArgs) -> CommandResult {
     let client = ctx.client(&args.general)?;
-    let log = client
-        .get("/v1/agent/monitor")
-        .query("log_level", &args.log_level)
-        .query("plain", true);
-    let log = client.block_on(log.stream());
-    let log = log.context("Error reading the agent's log")?;
+    let log = client.block_on(Log::open(&client, None, &args.log_level));
+    let mut logs = vec![log.context("Error reading the agent's log")?];
+    let mut bundle = Bundle::default();
+    let agents = args.agents.choose(&client, &mut bundle.errors)?;
     let created = jiff::Timestamp::from_second(ctx.now() / 1_000_000_000).unwrap_or_default();
     let name = format!("nomad-debug-{}", created.strftime("%Y-%m-%d-%H%M%SZ"));
     let failed = |error: io::Error| CommandError::new(format!("Error writing `{name}`: {error}"));
     let output = Output::create(args.output.as_deref(), &name).map_err(failed)?;
-    let mut bundle = Bundle::default();
     for (file, path) in STATE {
-        bundle.fetch(&client, (*file).to_string(), path);
+        let call = client.get(*path).namespace("*");
+        let call = call.query_opt("stale", args.stale.then_some(true));
+        bundle.add((*file).to_string(), call.send());
+    }
+    let opened = agents
+        .iter()
+        .map(|agent| Log::open(&client, Some(agent), &args.log_level));
+    for (agent, log) in agents.iter().zip(client.block_on(join_all(opened))) {
+        logs.extend(log.map_err(|error| bundle.failed(&agent.dir, &error)));
+    }
+    let inspected = agents
+        .iter()
+        .map(|agent| inspect(&client, agent, args.pprof_duration));
+    for (file, response) in client.block_on(join_all(inspected)).into_iter().flatten() {
+        bundle.add(file, response);
     }
     ctx.println(format!(
         "Recording for {} seconds. Ctrl-C ends this early.",
         args.duration.as_secs()
     ));
-    record(&client, args, log, &mut bundle);
+    record(&client, args, logs, &mut bundle);
     if !bundle.errors.is_empty() {
         ctx.err.println(format!("Not read:\n{}", bundle.errors));
         let errors = std::mem::take(&mut bundle.errors);
@@ -106,37 +181,47 @@ pub fn debug(ctx: &mut Ctx, args: &DebugArgs) -> CommandResult {
     Ok(OK)
 }
 
-/// Reads the log and the metrics until the time is over or the user ends it.
-fn record(client: &Client, args: &DebugArgs, log: Stream, bundle: &mut Bundle) {
+/// Reads the profiles of an agent and the data of its host; returns them with their files.
+async fn inspect(
+    client: &Client,
+    agent: &Agent,
+    profile: Duration,
+) -> Vec<(String, Result<Response, ApiError>)> {
+    let cpu = (agent.get(client, "/v1/agent/pprof/profile"))
+        .query("seconds", profile.as_secs())
+        .timeout(profile + Duration::from_secs(30));
+    let calls = OF_AGENT
+        .iter()
+        .map(|(file, path)| (*file, agent.get(client, path)));
+    let mut responses = Vec::new();
+    for (file, call) in calls.chain([("profile.prof", cpu)]) {
+        responses.push((format!("{}/{file}", agent.dir), call.send_async().await));
+    }
+    responses
+}
+
+/// Reads the logs and the metrics until the time is over or the user ends it.
+fn record(client: &Client, args: &DebugArgs, mut logs: Vec<Log>, bundle: &mut Bundle) {
     let end = Instant::now() + args.duration;
     let interval = args.interval.max(Duration::from_secs(1));
-    let (mut log, mut text) = (Some(log), Vec::new());
     let mut interrupted = false;
     for number in 0.. {
         let next = (Instant::now() + interval).min(end);
-        bundle.fetch(client, format!("metrics/{number:04}.json"), "/v1/metrics");
+        let metrics = client.get("/v1/metrics").send();
+        bundle.add(format!("metrics/{number:04}.json"), metrics);
         client.block_on(async {
             tokio::select! {
                 _ = tokio::signal::ctrl_c() => interrupted = true,
-                () = read_until(next, &mut log, &mut text) => {}
+                _ = join_all(logs.iter_mut().map(|log| log.read_until(next))) => {}
             }
         });
         if interrupted || Instant::now() >= end {
             break;
         }
     }
-    bundle.files.push(("agent.log".to_string(), text));
-}
-
-async fn read_until(time: Instant, log: &mut Option<Stream>, text: &mut Vec<u8>) {
-    while let Some(stream) = log {
-        match timeout_at(time, stream.next()).await {
-            Ok(Ok(Some(piece))) => text.extend_from_slice(&piece),
-            Ok(_) => *log = None,
-            Err(_) => return,
-        }
-    }
-    tokio::time::sleep_until(time).await;
+    bundle
+        .files
+        .extend(logs.into_iter().map(|log| (log.file, log.text)));
 }
 
 /// Where the files go. Only their owner can read them.
@@ -152,7 +237,7 @@ impl Output {
             let dir = Path::new(parent).join(name);
             let mut builder = DirBuilder::new();
             builder.recursive(true).mode(0o700);
-            builder.create(dir.join("metrics"))?;
+            builder.create(&dir)?;
             return Ok(Self::Directory(dir));
         }
         let path = PathBuf::from(format!("{name}.tar.gz"));
@@ -169,7 +254,9 @@ impl Output {
         match self {
             Self::Directory(dir) => {
                 for (file, content) in files {
-                    std::fs::write(dir.join(file), content)?;
+                    let path = dir.join(file);
+                    std::fs::create_dir_all(path.parent().unwrap_or(&dir))?;
+                    std::fs::write(path, content)?;
                 }
                 Ok(dir)
             }
