@@ -2,12 +2,22 @@
 //!
 //! Each stands for requests to the API, which are made in the name of the viewer: they need the same rights
 //! and appear in the audit log in the same way. Forms of other sites are refused before.
+//!
+//! The fields of a form to `/ui/act`:
+//! - `method`, `target`, `body`: the request. `back`: the page that follows.
+//! - A JSON pointer such as `/Meta/input`: a value in the body.
+//! - `name`, or else `/Name`, replaces `{name}` in the target; `key` replaces `{key}` in pointers.
+//! - `each`: a list of allocations in the API. The request is made for each that runs, and its id
+//!   replaces `{alloc}` in the target.
+//! - `new`: the request is only made if its target does not exist.
 
 use std::net::SocketAddr;
 
 use axum::body::{Bytes, to_bytes};
-use axum::http::{Method, StatusCode, header};
+use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -17,9 +27,13 @@ use super::error::HttpError;
 use super::handle::RequestHandler;
 use super::params::Params;
 use super::{identity, respond};
+use crate::model::duration;
 
 /// The longest response that is read.
 const RESPONSE_MAX: usize = 16 << 20;
+
+/// How deep a field may be in the body.
+const DEPTH_MAX: usize = 4;
 
 /// Whether a request is such a form.
 pub(super) fn is_form(method: &Method, path: &str) -> bool {
@@ -50,31 +64,70 @@ impl RequestHandler {
             "DELETE" => Method::DELETE,
             other => return Err(HttpError::bad_request(format!("no form uses {other:?}"))),
         };
-        // The field `name` stands for `{name}` in the target, and `key` for `{key}` in pointers.
-        let target = &fields
-            .text("target")
-            .replace("{name}", &encoded(fields.text("name")));
-        if !target.starts_with("/v1/") {
+        let target = fields.text("target");
+        let each = fields.get("each");
+        if !target.starts_with("/v1/") || each.is_some_and(|list| !list.starts_with("/v1/")) {
             return Err(HttpError::bad_request("a form needs a request to the API"));
         }
-        let mut body = match fields.text("body") {
+        let body = match fields.text("body") {
             "" => json!({}),
             text => serde_json::from_str(text)
                 .map_err(|error| HttpError::bad_request(format!("the form's body: {error}")))?,
         };
-        for (pointer, text) in fields.pairs() {
-            if pointer.starts_with('/') {
-                set(&mut body, pointer, fields.text("key"), text);
-            }
-        }
         let back = fields.text("back");
-        match self.send(ctx, from, method, target, &body).await {
+        match self.perform(ctx, from, fields, method, body).await {
+            // A redirect would have to keep the secret somewhere.
+            Ok(token) if target == "/v1/acl/token" => {
+                let text = |key: &str| token[key].as_str().unwrap_or_default().to_string();
+                let fields = [("name", text("Name")), ("secret", text("SecretID"))];
+                page(ctx, StatusCode::OK, &fields).await
+            }
             Ok(_) => see_other(back),
             Err(error) => {
                 let fields = [("error", error), ("back", back.to_string())];
                 page(ctx, StatusCode::BAD_REQUEST, &fields).await
             }
         }
+    }
+
+    /// Makes the requests of a form. Returns the response if there is a single one, or the first error.
+    async fn perform(
+        &self,
+        ctx: &Ctx,
+        from: SocketAddr,
+        fields: &Params,
+        method: Method,
+        mut body: Value,
+    ) -> Result<Value, String> {
+        for (pointer, text) in fields.pairs() {
+            if pointer.starts_with('/') {
+                set(&mut body, pointer, fields.get("key"), text)?;
+            }
+        }
+        let name = fields.get("name").unwrap_or(fields.text("/Name"));
+        let target = fields.text("target").replace("{name}", &encoded(name));
+        if fields.get("new").is_some() {
+            let found = self
+                .send(ctx, from, Method::GET, &target, &Value::Null)
+                .await;
+            if found.is_ok() {
+                return Err(format!("{name} exists already."));
+            }
+        }
+        let Some(list) = fields.get("each") else {
+            return self.send(ctx, from, method, &target, &body).await;
+        };
+        let allocs = running(
+            &self
+                .send(ctx, from, Method::GET, list, &Value::Null)
+                .await?,
+        );
+        for (done, (name, id)) in allocs.iter().enumerate() {
+            let (target, all) = (target.replace("{alloc}", id), allocs.len());
+            let sent = self.send(ctx, from, method.clone(), &target, &body).await;
+            sent.map_err(|error| format!("{name}: {error} ({done} of {all} instances were done)"))?;
+        }
+        Ok(Value::Null)
     }
 
     /// Checks, plans or registers the job whose file is in the fields.
@@ -89,9 +142,9 @@ impl RequestHandler {
             .map(|key| fields.get(key).unwrap_or_default().replace("\r\n", "\n"));
         let is_check = fields.text("action") == "check";
         let show = async |status, result: (&str, String)| {
-            let [text, variables, namespace] = ["text", "variables", "namespace"]
+            let [text, variables, namespace, job] = ["text", "variables", "namespace", "job"]
                 .map(|key| (key, fields.get(key).unwrap_or_default().to_string()));
-            page(ctx, status, &[text, variables, namespace, result]).await
+            page(ctx, status, &[text, variables, namespace, job, result]).await
         };
         let status = if is_check {
             StatusCode::OK
@@ -140,7 +193,7 @@ impl RequestHandler {
                 Err(error) => failed(error).await,
             };
         }
-        let target = format!("/v1/job/{id}/plan?namespace={namespace}");
+        let target = format!("/v1/job/{id}/plan?namespace={namespace}&why=true");
         let body = json!({"Job": job, "Diff": true});
         match self.send(ctx, from, Method::PUT, &target, &body).await {
             Ok(plan) => show(StatusCode::OK, ("plan", plan.to_string())).await,
@@ -192,19 +245,61 @@ impl RequestHandler {
     }
 }
 
-/// Sets a value at a JSON pointer, such as `/Meta/input`.
-fn set(body: &mut Value, pointer: &str, named: &str, text: &str) {
+/// The names and ids of the running allocations in a list, by name.
+fn running(list: &Value) -> Vec<(String, String)> {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
+    let all = list.as_array().into_iter().flatten();
+    let running = all.filter(|a| a["ClientStatus"] == "running" && a["DesiredStatus"] == "run");
+    let mut running: Vec<_> = running
+        .map(|a| (text(&a["Name"]), text(&a["ID"])))
+        .collect();
+    running.sort();
+    running
+}
+
+/// Sets the text of a field at a JSON pointer, such as `/Meta/input`, with the type that the API has
+/// there. An empty field sets nothing, unless it is the value of the key that the viewer has `named`.
+fn set(body: &mut Value, pointer: &str, named: Option<&str>, text: &str) -> Result<(), String> {
+    let keys: Vec<_> = pointer.split('/').skip(1).collect();
+    if keys.len() > DEPTH_MAX {
+        return Err(format!("A field may be at most {DEPTH_MAX} levels deep."));
+    }
+    // Browsers send line breaks as CRLF.
+    let text = text.replace("\r\n", "\n");
+    let value: Value = match pointer {
+        "/Count" | "/JobVersion" => {
+            let number = text.trim().parse::<i64>();
+            number
+                .map_err(|_| format!("{text:?} is not a whole number."))?
+                .into()
+        }
+        "/DrainSpec/Deadline" => {
+            let nanos = duration::parse(text.trim()).ok().filter(|nanos| *nanos > 0);
+            nanos
+                .ok_or_else(|| format!("{text:?} is not a duration such as 10m."))?
+                .into()
+        }
+        _ if text.is_empty() && named.is_none() => return Ok(()),
+        "/Payload" => STANDARD.encode(text).into(),
+        "/Roles" => json!({"Name": text}),
+        _ => text.into(),
+    };
     let mut at = body;
-    for key in pointer.split('/').skip(1) {
+    for key in keys {
         if !at.is_object() {
             *at = json!({});
         }
-        at = &mut at[if key == "{key}" { named } else { key }];
+        at = match named {
+            Some(named) if key == "{key}" => &mut at[named],
+            _ => &mut at[key.replace("~1", "/").replace("~0", "~")],
+        };
     }
-    *at = match (pointer, text.trim().parse::<i64>()) {
-        ("/Count" | "/JobVersion", Ok(number)) => number.into(),
-        _ => text.into(),
-    };
+    match (pointer, at) {
+        ("/Policies" | "/Roles", Value::Array(list)) => list.push(value),
+        ("/Policies" | "/Roles", at) => *at = json!([value]),
+        (_, at) => *at = value,
+    }
+    Ok(())
 }
 
 /// Leads to another page, which must be one of this agent.
@@ -238,6 +333,10 @@ async fn page(
     };
     let mut response = respond::content(kind, axum::body::Body::from(body));
     *response.status_mut() = status;
+    let no_store = HeaderValue::from_static("no-store");
+    response
+        .headers_mut()
+        .insert(header::CACHE_CONTROL, no_store);
     super::routes::protect_page(response.headers_mut());
     Ok(response)
 }
@@ -246,19 +345,45 @@ async fn page(
 mod tests {
     use super::*;
 
+    fn filled(named: Option<&str>, fields: &[(&str, &str)]) -> Result<Value, String> {
+        let mut body = json!({});
+        for (pointer, text) in fields {
+            set(&mut body, pointer, named, text)?;
+        }
+        Ok(body)
+    }
+
     #[test]
     fn fields_are_set_in_the_body() {
-        let mut body = json!({"Target": {"Group": "web"}});
-        for (pointer, text) in [
+        let fields = [
             ("/Count", "3"),
             ("/Meta/number", "3"),
-            ("/Meta/{key}", "a b"),
-        ] {
-            set(&mut body, pointer, "name", text);
-        }
+            ("/Meta/a~1b~0", "x"),
+            ("/Meta/left-out", ""),
+            ("/Payload", "a\r\nb"),
+            ("/Policies", "p"),
+            ("/Policies", "q"),
+            ("/Roles", "r"),
+            ("/DrainSpec/Deadline", "1s"),
+        ];
         let expected = json!({
-            "Target": {"Group": "web"}, "Count": 3, "Meta": {"number": "3", "name": "a b"},
+            "Count": 3, "Meta": {"number": "3", "a/b~": "x"}, "Payload": "YQpi", "Policies": ["p", "q"],
+            "Roles": [{"Name": "r"}], "DrainSpec": {"Deadline": 1_000_000_000},
         });
-        assert_eq!(body, expected);
+        assert_eq!(filled(None, &fields), Ok(expected));
+        let named = filled(Some("a~1"), &[("/Items/{key}", "")]);
+        assert_eq!(named, Ok(json!({"Items": {"a~1": ""}})));
+    }
+
+    #[test]
+    fn invalid_fields_are_refused() {
+        let deep = "/a".repeat(DEPTH_MAX + 1);
+        for field in [
+            ("/JobVersion", ""),
+            ("/DrainSpec/Deadline", "-1s"),
+            (&deep, "x"),
+        ] {
+            assert!(filled(None, &[field]).is_err(), "{field:?}");
+        }
     }
 }
