@@ -17,10 +17,11 @@ pub(super) fn badge(status: &str) -> Markup {
 fn status_class(status: &str) -> &'static str {
     match status {
         "running" | "ready" | "successful" | "eligible" | "alive" | "healthy" | "success"
-        | "passing" | "leader" | "voter" | "stable" => "good",
+        | "passing" | "leader" | "voter" | "stable" | "current" => "good",
         "pending" | "initializing" | "blocked" | "paused" | "ineligible" | "draining"
-        | "leaving" | "unknown" | "disconnected" | "starting" | "learner" | "degraded" => "wait",
-        "failed" | "lost" | "down" | "unhealthy" | "failure" | "evict" => "bad",
+        | "leaving" | "unknown" | "disconnected" | "starting" | "learner" | "degraded"
+        | "warning" => "wait",
+        "failed" | "lost" | "down" | "unhealthy" | "failure" | "critical" | "evict" => "bad",
         _ => "off",
     }
 }
@@ -30,10 +31,25 @@ pub(super) fn ago(now: Timestamp, then: Timestamp) -> Markup {
     if !then.is_set() {
         return html! { "–" };
     }
-    let exact = jiff::Timestamp::from_nanosecond(i128::from(then.0))
-        .map(|t| t.strftime("%Y-%m-%dT%H:%M:%SZ").to_string())
-        .unwrap_or_default();
+    let exact = utc(then, "%Y-%m-%dT%H:%M:%SZ");
     html! { time datetime=(exact) title=(exact) { (span(now.since(then))) " ago" } }
+}
+
+/// Formats a time in UTC, as `strftime` does.
+pub(super) fn utc(time: Timestamp, format: &str) -> String {
+    jiff::Timestamp::from_nanosecond(i128::from(time.0))
+        .map(|time| time.strftime(format).to_string())
+        .unwrap_or_default()
+}
+
+/// `1 node`, `2 nodes`.
+pub(super) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// The class with the colour of the `n`th of several things. None is the colour of a failure.
+pub(super) fn series(n: u64) -> String {
+    format!("series{}", n % 6)
 }
 
 /// Removes the ages that [`ago`] wrote from `html`, because they change without new data.

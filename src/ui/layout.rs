@@ -3,6 +3,7 @@
 use maud::{DOCTYPE, Markup, html};
 
 use super::View;
+use super::action::DONE;
 use super::format::encoded;
 use super::live::LOADED;
 use super::patch::digest;
@@ -110,6 +111,7 @@ impl Layout {
                 body {
                     a.skip href="#content" { "Skip to content" }
                     (header(view.section, request, self.acl_enabled))
+                    p id=(DONE) role="status" tabindex="-1" aria-label="Done" { "Done." }
                     main #content data-live=[live_address(request, &digest(&view.parts))] {
                         @for (name, content) in &view.parts {
                             section id={ "part-" (name) } { (content) }

@@ -2,7 +2,7 @@
 //!
 //! Events:
 //! - `patch`: the changes, see [`BrowserState::update`]
-//! - `log`: `reset` clears the log, `text` is appended, `note` reports its end or an error
+//! - `log`: `reset` clears the log, `text` or `html` is appended, `note` reports its end or an error
 //! - `stale`: the cluster does not respond, with the `reason`
 //! - `fresh`: the page is up to date again
 //! - `beat`: a heartbeat, without which the script reconnects
@@ -17,12 +17,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt};
+use maud::Markup;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::http::dto::page::PageRequest;
 use crate::rpc::{ApiError, NodeError};
 
+use super::logs::merged::{Merged, Selection};
 use super::logs::{self, Follow};
 use super::patch::BrowserState;
 use super::source::Source;
@@ -53,6 +55,7 @@ pub(super) struct LiveStream {
     /// Completes when it is time to render again.
     due: BoxFuture<'static, Result<(), ApiError>>,
     log: Option<Follow>,
+    job_logs: Option<Merged>,
     /// Failed queries in a row.
     failures: u32,
     /// Whether the browser shows the page as stale, or as not connected yet.
@@ -63,6 +66,7 @@ pub(super) struct LiveStream {
 enum WakeReason {
     Due(Result<(), ApiError>),
     Log(Option<Result<String, NodeError>>),
+    Lines(Markup),
     Heartbeat,
 }
 
@@ -77,6 +81,7 @@ impl LiveStream {
             shown,
             due: Box::pin(std::future::ready(Ok(()))),
             log: None,
+            job_logs: None,
             failures: 0,
             stale: true,
         }
@@ -97,6 +102,7 @@ impl LiveStream {
                 biased;
                 due = &mut self.due => WakeReason::Due(due),
                 next = next_of(&mut self.log) => WakeReason::Log(next),
+                lines = next_lines(&mut self.job_logs, &self.ui) => WakeReason::Lines(lines),
                 () = self.ui.env.clock.sleep(HEARTBEAT_INTERVAL) => WakeReason::Heartbeat,
             };
             match woken {
@@ -117,6 +123,9 @@ impl LiveStream {
                     };
                     return event("log", &json!({ "note": note })).into();
                 }
+                WakeReason::Lines(lines) => {
+                    return event("log", &json!({ "html": lines.0 })).into();
+                }
                 WakeReason::Heartbeat => return event("beat", &json!({})).into(),
             }
         }
@@ -132,12 +141,13 @@ impl LiveStream {
             // A search that now has a single match; the page keeps its results.
             Ok(PageResult::Redirect(_)) => None,
             Err(PageError::Unavailable(error)) => {
-                self.log = None; // the viewer may have lost the right to it
+                (self.log, self.job_logs) = (None, None); // the viewer may have lost the right to them
                 return Some(self.unavailable(&error));
             }
             Err(missing @ PageError::NotFound(_)) => Some(missing.page().1),
         };
         let log = view.as_ref().and_then(|view| view.log.clone());
+        let job_logs = view.as_ref().and_then(|view| view.job_logs.clone());
         let stale = std::mem::replace(&mut self.stale, false);
         self.failures = 0;
         let patch = view.and_then(|view| self.shown.update(view.title, view.parts));
@@ -147,6 +157,7 @@ impl LiveStream {
             None => String::new(),
         };
         events.push_str(&self.follow(log).await);
+        events.push_str(&self.follow_job(job_logs).await);
         let took = clock.now().saturating_duration_since(started);
         let pause = PAUSE_MIN.max(took * PAUSE_FACTOR);
         self.due = Box::pin(async move {
@@ -179,6 +190,21 @@ impl LiveStream {
         }
     }
 
+    /// Follows the logs of a job as its instances come and go, and returns the events for the browser.
+    async fn follow_job(&mut self, selection: Option<Selection>) -> String {
+        let Some(selection) = selection else {
+            self.job_logs = None;
+            return String::new();
+        };
+        let reset = self.job_logs.is_none();
+        let merged = self.job_logs.get_or_insert_with(|| Merged::new(&selection));
+        let lines = merged.follow(&selection, &self.ui).await;
+        if !reset && lines.0.is_empty() {
+            return String::new();
+        }
+        event("log", &json!({ "reset": reset, "html": lines.0 }))
+    }
+
     /// Reports a failed query and schedules the next attempt.
     fn unavailable(&mut self, error: &ApiError) -> String {
         let wait = RETRY
@@ -200,6 +226,14 @@ impl LiveStream {
 async fn next_of(log: &mut Option<Follow>) -> Option<Result<String, NodeError>> {
     match log {
         Some(log) => log.next().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// The next lines of a job's logs; pending forever if there are no logs.
+async fn next_lines(logs: &mut Option<Merged>, ui: &Ui) -> Markup {
+    match logs {
+        Some(logs) => logs.next(ui).await,
         None => std::future::pending().await,
     }
 }

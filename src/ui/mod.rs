@@ -14,6 +14,8 @@
 
 mod action;
 mod bar;
+mod command;
+mod field;
 mod format;
 mod layout;
 mod live;
@@ -103,6 +105,8 @@ struct View {
     parts: patch::Parts,
     /// The log that the part [`logs::PART`] shows.
     log: Option<logs::Log>,
+    /// The logs that it shows instead.
+    job_logs: Option<logs::merged::Selection>,
 }
 
 impl View {
@@ -112,6 +116,7 @@ impl View {
             section,
             parts: Vec::new(),
             log: None,
+            job_logs: None,
         }
     }
 
@@ -181,14 +186,7 @@ impl Ui {
         let info = self.agent.info();
         let (status, view) = match &request.form {
             Some(fields) if request.path == RUN => (200, pages::run(fields)),
-            Some(fields) if request.path == ACT => {
-                let field = |name: &str| {
-                    let found = fields.iter().find(|(key, _)| key == name);
-                    found.map_or("", |(_, value)| value.as_str())
-                };
-                let note = action::refused(field("error"), field("back"));
-                (200, View::new("", "Not done").part("note", note))
-            }
+            Some(fields) if request.path == ACT => (200, after_action(fields)),
             Some(fields) => match sign_in::submitted(&self, &request, fields).await {
                 Ok(page) => return page,
                 Err(view) => (403, view),
@@ -220,6 +218,20 @@ impl Ui {
     }
 }
 
+/// The page after an action that has failed, or that has created a token.
+fn after_action(fields: &[(String, String)]) -> View {
+    let field = |name: &str| {
+        let found = fields.iter().find(|(key, _)| key == name);
+        found.map_or("", |(_, value)| value.as_str())
+    };
+    match field("secret") {
+        "" => {
+            View::new("", "Not done").part("note", action::refused(field("error"), field("back")))
+        }
+        secret => pages::created_token(field("name"), secret),
+    }
+}
+
 /// Renders the page at the requested path.
 async fn view(source: &Source, request: &PageRequest) -> Result<PageResult, PageError> {
     let rest = request.path.trim_start_matches("/ui/").trim_matches('/');
@@ -246,7 +258,10 @@ async fn view(source: &Source, request: &PageRequest) -> Result<PageResult, Page
         ("deployments", None) => pages::deployments(source, request).await?,
         ("deployments", Some(id)) => pages::deployment(source, id, request).await?,
         ("run", None) => pages::editor(source, request).await?,
-        ("versions", Some(_)) => pages::versions(source, address.unwrap_or_default()).await?,
+        ("versions", Some(_)) => {
+            pages::versions(source, address.unwrap_or_default(), request).await?
+        }
+        ("logs", Some(_)) => pages::job_logs(source, address.unwrap_or_default(), request).await?,
         ("files", Some(id)) => pages::files(source, id, request).await?,
         ("terminal", Some(id)) => pages::terminal(source, id).await?,
         ("namespaces", None) => pages::namespaces(source).await?,

@@ -172,6 +172,25 @@ impl Browser {
         self.send("POST", &command, json!({ "text": text }));
     }
 
+    /// Clicks with the mouse on the element that a JavaScript expression returns, which must be visible.
+    pub fn click_on(&self, expression: &str) {
+        let element = self.eval(expression);
+        let id = element.as_object().unwrap().values().next().unwrap();
+        self.send(
+            "POST",
+            &format!("/element/{}/click", id.as_str().unwrap()),
+            json!({}),
+        );
+    }
+
+    /// Saves a screenshot if `TUMEN_PICTURES` names a folder.
+    pub fn picture(&self, name: &str) {
+        if let Some(folder) = std::env::var_os("TUMEN_PICTURES") {
+            let file = Path::new(&folder).join(format!("{name}.png"));
+            std::fs::write(file, self.screenshot()).unwrap();
+        }
+    }
+
     pub fn size(&self, width: u32, height: u32) {
         let size = json!({
             "width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600,
@@ -198,7 +217,7 @@ impl Browser {
     }
 
     /// A screenshot as PNG.
-    pub fn screenshot(&self) -> Vec<u8> {
+    fn screenshot(&self) -> Vec<u8> {
         let screenshot = self.devtools("Page.captureScreenshot", json!({ "format": "png" }));
         let text = screenshot["data"].as_str().unwrap();
         base64::engine::general_purpose::STANDARD

@@ -11,8 +11,10 @@
     reason = "a test that panics fails"
 )]
 
+mod actions;
 mod agent;
 mod driver;
+mod logs;
 mod origins;
 #[path = "../common/ports.rs"]
 mod ports;
@@ -22,6 +24,7 @@ mod provider;
 #[allow(dead_code, reason = "it is shared with other tests")]
 mod secured_agent;
 mod sign_in;
+mod user;
 mod work;
 
 use agent::{Agent, LONG};
@@ -71,6 +74,7 @@ fn pages(agent: &Agent) -> Vec<(&'static str, String)> {
         ("", "/ui/tokens".to_string()),
         ("", "/ui/variables".to_string()),
         ("", "/ui/versions/web@default".to_string()),
+        ("", "/ui/logs/web@default?q=1".to_string()),
         ("", format!("/ui/files/{}", agent.alloc_of("web"))),
         ("", format!("/ui/terminal/{}", agent.alloc_of("web"))),
         ("", "/ui/search?q=e".to_string()),
@@ -88,7 +92,6 @@ fn pages_fit_both_themes_and_every_width() {
     let Some((agent, browser)) = start() else {
         return;
     };
-    let pictures = std::env::var_os("TUMEN_PICTURES").map(std::path::PathBuf::from);
     let mut backgrounds = Vec::new();
     for theme in ["light", "dark"] {
         browser.system_theme(theme);
@@ -97,24 +100,12 @@ fn pages_fit_both_themes_and_every_width() {
                 browser.size(width, height);
                 browser.go(&agent.url(&path));
                 wait_until_live(&browser);
-                let wide = browser.eval("document.documentElement.scrollWidth");
-                assert!(
-                    wide.as_u64() <= Some(u64::from(width)),
-                    "{path} is {wide} pixels wide, on a screen of {width}"
-                );
-                let columns = browser.eval(COLUMNS);
-                assert!(
-                    columns.as_u64() <= Some(1),
-                    "{path}: cells overlap their labels"
-                );
-                let heading = browser.eval("document.querySelectorAll('h1').length");
-                assert_eq!(heading, json!(1), "{path}");
-                let low_contrast = browser.eval(LOW_CONTRAST);
-                assert_eq!(low_contrast, json!([]), "{path} in {theme} is hard to read");
-                if let Some(folder) = pictures.as_ref().filter(|_| !name.is_empty()) {
-                    let kind = if width == 360 { "-phone" } else { "" };
-                    let file = folder.join(format!("{name}{kind}-{theme}.png"));
-                    std::fs::write(file, browser.screenshot()).unwrap();
+                browser.check_looks(&format!("{path} in {theme}"));
+                if width == 1200 && theme == "light" {
+                    assert_eq!(browser.unnamed_controls(), [""; 0], "{path}");
+                }
+                if width == 1200 && !name.is_empty() {
+                    browser.picture(&format!("{name}-{theme}"));
                 }
             }
         }
@@ -124,84 +115,6 @@ fn pages_fit_both_themes_and_every_width() {
         assert!(unexpected.is_empty(), "{unexpected:?}");
     }
     assert_ne!(backgrounds[0], backgrounds[1]);
-}
-
-/// Number of different horizontal positions of table cells relative to their labels.
-const COLUMNS: &str = r"new Set([...document.querySelectorAll('tbody td')]
-  .map((cell) => getComputedStyle(cell))
-  .map((style) => `${style.paddingLeft} ${style.display === 'block' && style.textAlign}`)).size";
-
-/// Texts with a contrast of less than 4.5 to 1.
-const LOW_CONTRAST: &str = r#"(() => {
-  const parse = (c) => (c.match(/[\d.]+/g) || []).map(Number);
-  const light = ([r, g, b]) => {
-    const [x, y, z] = [r, g, b].map((v) => v / 255)
-      .map((v) => (v <= 0.04045 ? v / 12.92 : ((v + 0.055) / 1.055) ** 2.4));
-    return 0.2126 * x + 0.7152 * y + 0.0722 * z;
-  };
-  const behind = (e) => {
-    for (; e; e = e.parentElement) {
-      const c = parse(getComputedStyle(e).backgroundColor);
-      if (c.length === 3 || c[3] === 1) return c;
-    }
-    return [255, 255, 255];
-  };
-  const faint = [];
-  for (const e of document.querySelectorAll("main *, header *, footer *")) {
-    const own = [...e.childNodes].some((n) => n.nodeType === 3 && n.data.trim());
-    if (!own || !e.getClientRects().length || e.closest("svg, .past")) continue;
-    const [a, b] = [parse(getComputedStyle(e).color), behind(e)].map(light);
-    const ratio = (Math.max(a, b) + 0.05) / (Math.min(a, b) + 0.05);
-    if (ratio < 4.5) faint.push(`${e.nodeName}.${e.className} ${ratio.toFixed(1)}: ${e.textContent}`);
-  }
-  return faint;
-})()"#;
-
-/// Writes a job with a mistake, repairs it, plans it, runs it and stops it, all on the pages.
-#[test]
-fn a_job_is_run_and_stopped_on_the_pages() {
-    let Some((agent, browser)) = start() else {
-        return;
-    };
-    let write = |text: &str| {
-        browser.eval(&format!(
-            "document.getElementById('job').value = {}",
-            json!(text)
-        ));
-    };
-    let click = |name: &str| {
-        browser.eval(&format!(
-            "[...document.querySelectorAll('main button')].find((b) => b.innerText === '{name}').click()"
-        ));
-    };
-    let job = |option: &str| {
-        format!(
-            "job \"paged\" {{\n  group \"g\" {{\n    task \"t\" {{\n      driver = \"raw_exec\"\n      \
-             config {{\n        {option} = \"sleep\"\n        args = [\"600\"]\n      }}\n    }}\n  }}\n}}\n"
-        )
-    };
-    browser.go(&agent.url("/ui/jobs"));
-    browser.eval("document.querySelector('a.button').click()");
-    browser.until("!!document.getElementById('job')");
-    write(&job("comand"));
-    click("Plan");
-    browser.until("/comand/.test(document.querySelector('[role=alert]')?.innerText)");
-    write(&job("command"));
-    click("Plan");
-    browser
-        .until("[...document.querySelectorAll('main button')].some((b) => b.innerText === 'Run')");
-    click("Run");
-    browser.until("location.pathname === '/ui/jobs/paged@default'");
-    browser.until("/running/.test(document.querySelector('h1').innerText)");
-    browser.until("/1 of 1/.test(document.querySelector('main').innerText)");
-    browser.eval(
-        "[...document.querySelectorAll('summary')].find((s) => s.innerText === 'Stop…').click()",
-    );
-    browser.until(
-        "/ends the running instance of paged/.test(document.querySelector('main').innerText)",
-    );
-    click("Stop");
-    browser.until("/stopped/.test(document.querySelector('h1')?.innerText)");
 }
 
 #[test]

@@ -3,15 +3,17 @@
 use serde_json::json;
 
 use crate::ENTER;
-use crate::driver::Browser;
-use crate::secured_agent::Agent;
+use crate::user::{secret, signed_in};
 
 const JOB: &str = r#"job "notes" {
   task "notes" {
     driver = "raw_exec"
     config {
       command = "/bin/sh"
-      args    = ["-c", "exec sleep 600"]
+      args    = ["-c", "echo ready for notes; exec sleep 600"]
+    }
+    resources {
+      memory = 32
     }
     restart {
       attempts = 0
@@ -24,94 +26,81 @@ const JOB: &str = r#"job "notes" {
 }
 "#;
 
-impl Browser {
-    /// Waits for a link or button with this text, and clicks it.
-    fn click(&self, text: &str) {
-        let all = "[...document.querySelectorAll('main :is(a, button, summary)')]";
-        let found = format!("{all}.find((e) => e.innerText === {})", json!(text));
-        self.until(&format!("document.readyState === 'complete' && !!{found}"));
-        self.eval(&format!("{found}.click()"));
-    }
-
-    fn fill(&self, name: &str, text: &str) {
-        let field = format!("document.getElementsByName({})[0]", json!(name));
-        self.until(&format!("document.readyState === 'complete' && !!{field}"));
-        let event = "new Event('input', { bubbles: true })";
-        self.eval(&format!(
-            "({field}.value = {}, {field}.dispatchEvent({event}))",
-            json!(text)
-        ));
-    }
-
-    fn shows(&self, pattern: &str) {
-        self.until(&format!(
-            "/{pattern}/.test(document.querySelector('main')?.innerText)"
-        ));
-    }
-
-    fn sign_in(&self, agent: &Agent, secret: &str) {
-        self.go(&format!("{}/ui/sign-in", agent.address));
-        self.eval("document.querySelector('input[type=password]').focus()");
-        self.keys(&format!("{}{ENTER}", secret.trim()));
-        self.until("location.pathname === '/ui/'");
-    }
-
-    /// The status and the body of a download.
-    fn download(&self, address: &str) -> serde_json::Value {
-        self.eval(&format!(
-            "fetch({address}).then(async (r) => [r.status, await r.text()])"
-        ))
-    }
-}
-
-fn start() -> Option<(Agent, Browser)> {
-    let (browser, agent) = (Browser::start()?, Agent::with_access_control());
-    browser.sign_in(
-        &agent,
-        &agent.ok(&["acl", "token", "self", "-t={{.SecretID}}"]),
-    );
-    Some((agent, browser))
-}
-
+/// After signing in, the user only clicks and types, and learns everything from the pages.
 #[test]
 fn a_job_is_run_broken_understood_and_repaired() {
-    let Some((agent, browser)) = start() else {
+    let Some((_agent, browser)) = signed_in() else {
         return;
     };
-    let run = |text: &str| {
-        browser.fill("text", text);
+    let edit = |from: &str, to: &str| {
+        browser.click("Edit");
+        browser.shows("Edit notes");
+        let text = browser.eval("document.getElementById('job').value");
+        assert!(text.as_str().unwrap().contains(from), "{text}");
+        browser.fill("text", &text.as_str().unwrap().replace(from, to));
         browser.click("Plan");
-        browser.click("Run");
     };
-    browser.go(&format!("{}/ui/run", agent.address));
+    browser.click("Jobs");
+    browser.click("Run a job");
     browser.fill("text", &JOB.replace("driver", "drivr"));
+    browser.until("document.querySelector('#numbers .bad')?.textContent === '3'");
     browser.click("Line 3");
     assert_eq!(
         browser.eval("getSelection().toString().trim()"),
         "drivr = \"raw_exec\""
     );
-    run(JOB);
-    agent.alloc("notes", "running");
+    browser.check_state("editor", Some("light"));
+    browser.fill("text", JOB);
+    browser.click("Plan");
+    browser.shows("notes: 1 to create");
+    browser.click("Run");
+    browser.shows("1 of 1");
+    browser.click("Logs");
+    browser.shows("ready for notes");
 
-    browser.click("Edit");
-    browser.until(&format!(
-        "document.getElementById('job')?.value === {}",
-        json!(JOB)
-    ));
-    run(&JOB.replace("exec sleep", "exec slep"));
+    // The plan warns of one mistake.
+    edit("memory = 32", "memory = 9000000");
+    browser.shows(r"would get no node[^]*memory");
+    browser.check_state("plan", Some("dark"));
+    browser.click("notes");
+
+    // It cannot know of another.
+    edit("exec sleep", "exec slep");
+    browser.shows("1 to replace");
+    browser.click("Run");
     browser.shows("slep: not found");
-
+    browser.check_state("broken", None);
+    browser.click("Logs");
+    browser.fill("q", "NOT FOUND");
+    browser.click("Search");
+    browser.until("document.querySelector('.lines mark')?.textContent === 'not found'");
     browser.click("Versions");
-    browser.shows(r"exec sleep 600\s+exec slep 600");
+    browser.shows(r"exec sleep 600\s+.*exec slep 600");
+    browser.click("Compare");
+    browser.until("/slep/.test(document.querySelector('mark.added')?.textContent)");
+    browser.check_state("versions", Some("dark"));
+
     browser.click("Revert…");
-    browser.click("Revert");
-    assert_eq!(agent.alloc("notes", "running")["JobVersion"], 2);
+    browser.shows("replaces version 1 of notes by version 0");
+    browser.confirm("Revert");
+    browser.until("/running.*\\s2\\s/.test(document.querySelector('tr[id^=alloc-]')?.innerText.replaceAll('\\n', ' '))");
     browser.shows(r"Memory [1-9].*, peak");
+    // A version that was made by reverting has a file, too.
+    edit("exec sleep", "exec sleep");
+    browser.shows("same as the one in the cluster");
+
+    browser.click("notes");
+    browser.click("Stop…");
+    browser.shows("ends the running instance of notes");
+    browser.confirm("Stop");
+    browser.click("Purge…");
+    browser.confirm("Purge");
+    browser.shows("No jobs yet");
 }
 
 #[test]
 fn terminal_and_files_need_their_rights() {
-    let Some((agent, browser)) = start() else {
+    let Some((agent, browser)) = signed_in() else {
         return;
     };
     agent.submit(JOB, &[]);
@@ -123,6 +112,9 @@ fn terminal_and_files_need_their_rights() {
             alloc["ID"].as_str().unwrap()
         ))
     };
+    browser.go(&format!("{}/ui/jobs/notes", agent.address));
+    browser.click("Run greet");
+    browser.shows(r"good day\s+Ended with exit code 0");
     open("terminal");
     browser.click("Run greet in notes");
     browser.shows("good day");
@@ -149,8 +141,7 @@ fn terminal_and_files_need_their_rights() {
     );
     assert_eq!(browser.download("'/ui/v1/jobs'")[0], 404);
 
-    let own = agent.ok(&["acl", "token", "self", "-t={{.SecretID}}"]);
-    std::fs::write(agent.path("token"), own).unwrap();
+    std::fs::write(agent.path("token"), secret(&agent)).unwrap();
     let reader = agent.shell(
         "export NOMAD_TOKEN=$(cat token)
          printf 'namespace \"default\" { policy = \"read\" }\\nnode { policy = \"read\" }' |
@@ -168,7 +159,7 @@ fn terminal_and_files_need_their_rights() {
 
 #[test]
 fn values_and_secrets_are_hidden_until_asked_for() {
-    let Some((agent, browser)) = start() else {
+    let Some((agent, browser)) = signed_in() else {
         return;
     };
     let contains = |text: &str| {
@@ -194,11 +185,19 @@ fn values_and_secrets_are_hidden_until_asked_for() {
     browser.click("Set an item…");
     browser.fill("key", "a/b");
     browser.fill("/Items/{key}", "<i>");
-    browser.click("Set an item");
+    let command = browser.command();
+    browser.confirm("Set an item");
     browser.shows("<i>");
     assert_eq!(
         agent.api("/v1/var/shop/db")["Items"],
         json!({"a/b": "<i>", "pin": "987654321"})
+    );
+
+    let command = command.replace("<i>", "<b>");
+    agent.shell(&format!("export NOMAD_TOKEN={}; {command}", secret(&agent)));
+    assert_eq!(
+        agent.api("/v1/var/shop/db")["Items"],
+        json!({"a/b": "<b>", "pin": "987654321"})
     );
 
     browser.go(&format!("{}/ui/tokens", agent.address));

@@ -91,6 +91,7 @@ fn pages() -> Vec<(String, &'static str)> {
         ("/ui/jobs/web@default".into(), "web.app[0]"),
         ("/ui/jobs/web".into(), "Latest deployment"),
         ("/ui/jobs/web/deployments".into(), "Latest deployment"),
+        ("/ui/logs/web".into(), "Log files store none"),
         ("/ui/allocations".into(), "web.app[0]"),
         (format!("/ui/allocations/{ALLOC}"), "Task started by client"),
         (
@@ -259,6 +260,7 @@ async fn names_are_escaped() {
         "/ui/jobs",
         "/ui/jobs?q=%3Cb%3Ex%26%22y&page=1",
         hostile,
+        "/ui/logs/%3Cb%3Ex%26%22y@default?since=%3Cb%3Ex%26",
         "/ui/allocations",
         &format!("/ui/allocations/{ALLOC}"),
         "/ui/clients",
@@ -375,8 +377,8 @@ async fn an_unresponsive_client_is_reported() {
     assert!(page.text().contains("no response from the client in 2 s"));
 }
 
-/// With 1000 jobs, 5000 allocations and 200 nodes, compressed pages are smaller than 25 KB, and a
-/// live update contains only the changed row.
+/// With 1000 jobs, 5000 allocations and 200 nodes, a compressed page with its files is smaller than
+/// 25 KB, and a live update contains only the changed row.
 #[tokio::test]
 async fn pages_and_updates_of_a_large_cluster_are_small() {
     let mut state = cluster();
@@ -404,6 +406,11 @@ async fn pages_and_updates_of_a_large_cluster_are_small() {
         state.evals.push(Arc::new(eval));
     }
     let server = Server::start(state).await;
+    let gzip = [("Accept-Encoding", "gzip")];
+    let mut files = 0;
+    for file in ["/ui/style.css", "/ui/tumen.js", "/ui/icon.svg"] {
+        files += server.send("GET", file, &gzip, "").await.body.len();
+    }
     for path in [
         "/ui/",
         "/ui/jobs",
@@ -414,9 +421,8 @@ async fn pages_and_updates_of_a_large_cluster_are_small() {
         "/ui/search?q=e",
         "/ui/jobs/service-0007",
     ] {
-        let gzip = [("Accept-Encoding", "gzip")];
         let page = server.send("GET", path, &gzip, "").await;
-        let size = page.body.len();
+        let size = files + page.body.len();
         assert_eq!(page.header("Content-Encoding"), Some("gzip"));
         assert!(size < 25_000, "{path} has {size} bytes");
     }
@@ -709,9 +715,12 @@ async fn a_form_stands_for_a_request() {
     let refused = send(&format!("method=DELETE&target=/v1/nothing&{back}")).await;
     assert_eq!(refused.status, 400);
     assert!(refused.text().contains("This was not done"));
+    // The same kind of page shows the secret of a new token.
+    assert_eq!(refused.header("Cache-Control"), Some("no-store"));
     for fields in [
         "method=GET&target=/v1/jobs",
         "method=PUT&target=/ui/act",
+        "method=PUT&target=/v1/system/gc&each=/ui/jobs",
         "method=PUT&target=/v1/system/gc&body=x",
         "method=PUT&target=https://example.com/v1/",
     ] {

@@ -37,12 +37,14 @@ function show(data) {
   arrows = picture.arrows;
 }
 
-function open(path) {
+export function open(path) {
   if (socket) Object.assign(socket, { onclose: null, onmessage: null }).close();
   let end = "The connection was lost.";
   screen.replaceChildren();
+  status.textContent = "Connecting…";
+  screen.scrollIntoView({ block: "nearest" });
   socket = new WebSocket(location.origin.replace("http", "ws") + path);
-  socket.onopen = () => { status.textContent = "Connected."; resize(); input.focus(); };
+  socket.onopen = () => { status.textContent = "Connected. Shift+Tab leaves the terminal."; resize(); input.focus(); };
   socket.onclose = ({ reason }) => { status.textContent = reason || end; };
   socket.onmessage = ({ data }) => {
     const { stdout, result } = JSON.parse(data);
@@ -74,5 +76,4 @@ input.addEventListener("keydown", (e) => {
 input.addEventListener("input", flush);
 input.addEventListener("compositionend", flush);
 screen.addEventListener("click", () => { if (getSelection().isCollapsed) input.focus(); });
-document.addEventListener("click", ({ target }) => { if (target.dataset.exec) open(target.dataset.exec); });
 new ResizeObserver(resize).observe(screen);

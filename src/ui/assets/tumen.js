@@ -1,4 +1,4 @@
-// Live updates, keyboard shortcuts and the theme. Pages work without this script.
+// Live updates, keyboard shortcuts, commands to copy and the theme. Pages work without this script.
 "use strict";
 
 const root = document.documentElement;
@@ -32,6 +32,7 @@ function nextTheme() {
 }
 
 applyTheme(theme()); // before the first paint
+root.classList.add("scripted");
 
 // --- Updates of the page, which keep focus, selection and open details ---
 
@@ -131,15 +132,19 @@ function showAges() {
 // --- Log ---
 
 const LOG_MAX = 512 * 1024; // characters
+const LINES_MAX = 2000;
 
-function applyLog({ reset, text, note }) {
+function applyLog({ reset, text, html, note }) {
   const pre = document.querySelector("[data-log]");
   if (!pre) return;
   const atEnd = pre.scrollHeight - pre.scrollTop - pre.clientHeight < 24;
   if (reset) pre.textContent = "";
   if (text) pre.append(text);
   if (note) pre.append(`${pre.textContent && !pre.textContent.endsWith("\n") ? "\n" : ""}${note}\n`);
-  if (pre.textContent.length > LOG_MAX) {
+  if (html !== undefined) {
+    pre.append(fragment(html));
+    for (let extra = pre.childElementCount - LINES_MAX; extra > 0; extra -= 1) pre.firstElementChild.remove();
+  } else if (pre.textContent.length > LOG_MAX) {
     const rest = pre.textContent.slice(-LOG_MAX / 2);
     pre.textContent = rest.slice(rest.indexOf("\n") + 1);
   }
@@ -222,6 +227,61 @@ function live(main) {
   if (!document.hidden) open();
 }
 
+// --- Actions and their commands ---
+
+function quoted(text) {
+  return /^[\w@%+:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}
+
+// Writes the values of a form into its command.
+function fillCommand(form) {
+  for (const slot of form?.querySelectorAll("var[data-field]") ?? []) {
+    const { field, before, placeholder } = slot.dataset;
+    const values = new FormData(form).getAll(field).filter(Boolean).map(quoted);
+    if (!values.length && placeholder) values.push(placeholder);
+    slot.textContent = values.map((value) => before + value).join("");
+  }
+}
+
+async function copy(button) {
+  const code = button.previousElementSibling;
+  getSelection().selectAllChildren(code);
+  // Only pages from HTTPS or localhost have the clipboard interface.
+  const copied = await navigator.clipboard?.writeText(code.textContent).then(() => true, () => false);
+  button.textContent = copied || document.execCommand("copy") ? "Copied" : "Selected";
+  setTimeout(() => { button.textContent = "Copy"; }, 2000);
+}
+
+function actionForms() {
+  const opened = () => document.querySelector(".actions details[open]");
+  document.addEventListener("toggle", ({ target }) => fillCommand(target.querySelector("form")), true);
+  document.addEventListener("input", ({ target }) => fillCommand(target.form));
+  document.addEventListener("click", ({ target }) => {
+    if (target.matches(".copy")) copy(target);
+    if (target.dataset.exec) import("/ui/terminal.js").then(({ open }) => open(target.dataset.exec));
+  });
+  document.addEventListener("pointerdown", ({ target }) => {
+    if (!target.closest(".actions details")) opened()?.removeAttribute("open");
+  });
+  document.addEventListener("keydown", ({ key }) => {
+    if (key !== "Escape" || !opened()) return;
+    opened().querySelector("summary").focus();
+    opened().open = false;
+  });
+  // A second click would repeat a request that takes a while.
+  document.addEventListener("submit", ({ target, submitter }) => {
+    if (!target.closest(".actions") || !submitter) return;
+    submitter.disabled = true;
+    addEventListener("pageshow", () => { submitter.disabled = false; }, { once: true });
+  });
+  // A reload neither sends a form again nor repeats that it was done.
+  const address = document.querySelector("[data-address]")?.dataset.address;
+  if (address) history.replaceState(null, "", address);
+  addEventListener("load", () => setTimeout(() => {
+    if (location.hash === "#done") history.replaceState(null, "", location.pathname + location.search);
+  }));
+}
+
 // --- Keyboard shortcuts ---
 
 function keys(search, help) {
@@ -273,6 +333,7 @@ document.addEventListener("DOMContentLoaded", () => {
   const log = document.querySelector("[data-log]");
   if (log) log.scrollTop = log.scrollHeight;
   keys(document.getElementById("search"), help);
+  actionForms();
   showAges();
   setInterval(showAges, 1000);
   live(document.getElementById("content"));

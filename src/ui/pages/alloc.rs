@@ -8,7 +8,9 @@ use serde_json::json;
 use super::format::{ago, badge, client_link, facts, link, link_or_none, mib, or_dash};
 use super::job::job_link;
 use super::logs::{self, Log};
-use super::{Action, actions, filter, id_of, is_chosen, paged, passes, task, why::why};
+use super::{
+    Action, Command, Field, actions, filter, id_of, is_chosen, paged, passes, task, why::why,
+};
 use super::{Column, PageError, PageRequest, Source, Table, View, bar, body, number, text};
 use crate::model::why::Subject;
 use crate::model::{AllocId, Allocation, Timestamp};
@@ -118,8 +120,8 @@ pub(in crate::ui) async fn alloc(
     );
     let mut view = View::new("allocations", alloc.name.clone())
         .part("head", head(&alloc, "allocations"))
-        .part_if("why", why?)
         .part_if("actions", alloc_actions(&alloc))
+        .part_if("why", why?)
         .part("facts", alloc_facts(&alloc, now))
         .part("tasks", task::table(&alloc, usage, now))
         .part_if("charts", charts)
@@ -147,12 +149,17 @@ pub(super) fn head(alloc: &Allocation, current: &str) -> Markup {
             a href="/ui/jobs" { "Jobs" } " / " (job_link(&alloc.job_key())) " / " (alloc.group)
         }
         h1 { (alloc.name) " " (status(alloc)) }
-        div.tabs {
+        div.tabs role="navigation" aria-label="Allocation" {
             @for (noun, title) in [("allocations", "Overview"), ("files", "Files"), ("terminal", "Terminal")] {
                 a href={ "/ui/" (noun) "/" (alloc.id) } aria-current=[(noun == current).then_some("page")] { (title) }
             }
         }
     }
+}
+
+/// `tumen alloc <verb>` in the namespace of an allocation.
+pub(super) fn command(alloc: &Allocation, verb: &str) -> Command {
+    Command::new(&format!("alloc {verb}")).namespace(&alloc.namespace)
 }
 
 /// What the viewer can do with an allocation that runs.
@@ -166,27 +173,31 @@ fn alloc_actions(alloc: &Allocation) -> Option<Markup> {
         "Restart",
         format!("/v1/client/allocation/{id}/restart"),
         json!({}),
-        format!("tumen alloc restart {}", id.short()),
+        command(alloc, "restart").arg(id.short()),
     );
     let stop = Action::put(
         "Stop",
         format!("/v1/allocation/{id}/stop"),
         json!({}),
-        format!("tumen alloc stop {}", id.short()),
+        command(alloc, "stop").arg(id.short()),
     );
     let signal = Action::put(
         "Signal",
         format!("/v1/client/allocation/{id}/signal"),
         json!({}),
-        format!("tumen alloc signal -s SIGNAL {}", id.short()),
+        command(alloc, "signal")
+            .field(" -s=", "/Signal", "SIGNAL")
+            .arg(id.short()),
     );
     let all = [
         signal
-            .field("/Signal", "signal, such as SIGHUP")
+            .field(Field::text("/Signal", "Signal, such as SIGHUP"))
             .ends(format!(
-                "This sends a signal to the tasks of {name}; by default SIGKILL."
+                "This sends a signal to the tasks of {name}, which may end them."
             )),
-        restart.ends(format!("This restarts the tasks of {name}.")),
+        restart.ends(format!(
+            "This ends the tasks of {name} and starts them again."
+        )),
         stop.ends(format!(
             "This ends {name}. The scheduler places another one if the job needs it."
         )),

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::format::{ago, badge, facts, link, or_dash, span};
 use super::job::job_link;
-use super::{Action, actions, filter, id_of, is_chosen, paged, passes};
+use super::{Action, Command, actions, filter, id_of, is_chosen, paged, passes};
 use super::{Column, PageError, PageRequest, Source, Table, View, bar, body, number, text};
 use crate::model::{Deployment, DeploymentId, DeploymentStatus, Timestamp};
 use crate::rpc::Read;
@@ -98,7 +98,10 @@ pub(in crate::ui) async fn deployment(
     };
     Ok(View::new("jobs", format!("Deployment {}", id.short()))
         .part("head", head)
-        .part_if("actions", deployment_actions(&deployment))
+        .part(
+            "actions",
+            buttons(&deployment, &format!("/ui/deployments/{id}")),
+        )
         .part("facts", facts)
         .part(
             "groups",
@@ -107,19 +110,16 @@ pub(in crate::ui) async fn deployment(
         .part("allocations", allocations))
 }
 
-/// What the viewer can do with a deployment in progress.
-fn deployment_actions(deployment: &Deployment) -> Option<Markup> {
+/// What the viewer can do with a deployment in progress, on the page at the address `back`.
+pub(super) fn buttons(deployment: &Deployment, back: &str) -> Markup {
     if !deployment.status.is_active() {
-        return None;
+        return html! {};
     }
-    let id = deployment.id;
-    let act = |title, verb: &str, body| {
-        let target = format!("/v1/deployment/{verb}/{id}");
-        let command = match title {
-            "Resume" => format!("tumen deployment resume {id}"),
-            _ => format!("tumen deployment {verb} {id}"),
-        };
-        Action::put(title, target, body, command)
+    let (id, job, version) = (deployment.id, &deployment.job_id, deployment.job_version);
+    let act = |title: &str, route: &str, body| {
+        let command = Command::new(&format!("deployment {}", title.to_lowercase()));
+        let command = command.namespace(&deployment.namespace).arg(id.short());
+        Action::put(title, format!("/v1/deployment/{route}/{id}"), body, command)
     };
     let mut all = Vec::new();
     let waits = |g: &crate::model::DeploymentGroup| g.desired_canaries > 0 && !g.promoted;
@@ -130,12 +130,14 @@ fn deployment_actions(deployment: &Deployment) -> Option<Markup> {
     let paused = deployment.status == DeploymentStatus::Paused;
     let body = json!({"DeploymentID": id.to_string(), "Pause": !paused});
     all.push(act(if paused { "Resume" } else { "Pause" }, "pause", body));
-    let fail = act("Fail", "fail", json!({}));
-    all.push(fail.ends(format!(
-        "This ends the deployment of {}.",
-        deployment.job_id
-    )));
-    Some(actions(&format!("/ui/deployments/{id}"), &all))
+    let reverts = if deployment.groups.values().any(|g| g.auto_revert) {
+        " The job goes back to its last stable version, if it has one."
+    } else {
+        ""
+    };
+    let ends = format!("This ends the deployment of version {version} of {job}.{reverts}");
+    all.push(act("Fail", "fail", json!({})).ends(ends));
+    actions(back, &all)
 }
 
 /// A table with the progress of each group.

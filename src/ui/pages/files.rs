@@ -65,10 +65,13 @@ pub(in crate::ui) async fn files(
         table.row("", "", cells);
     }
     let parts: Vec<_> = dir.split('/').collect();
+    let command = alloc::command(&alloc, "fs")
+        .arg(id.short())
+        .arg(format!("{dir}/"));
     let content = html! {
         h2 { @for (at, name) in parts.iter().enumerate() { (dir_link(id, &parts[..=at].join("/"), name)) " " } }
         (table.render()) (paged.links)
-        p.soft { "The same command: " code { "tumen alloc fs " (id.short()) " PATH" } }
+        p.about { "The same in a terminal: " (command) }
     };
     Ok(View::new("allocations", alloc.name.clone())
         .part("head", alloc::head(&alloc, "files"))

@@ -3,15 +3,13 @@
 use std::sync::Arc;
 
 use maud::{Markup, html};
-use serde_json::json;
 
-use super::deployment::progress;
+use super::deployment::{self, progress};
 use super::format::{ago, badge, encoded, facts, link};
-use super::{Action, actions, filter, is_chosen, paged, passes, why::why};
 use super::{
     Column, PageError, PageRequest, Source, Table, View, bar, body, children, number, text,
 };
-use crate::http::dto::job as dto;
+use super::{filter, is_chosen, job_actions, paged, passes, why::why};
 use crate::http::dto::page::{RUN, decoded};
 use crate::model::why::Subject;
 use crate::model::{Deployment, Job, JobKey, Namespace, Timestamp};
@@ -28,8 +26,13 @@ const EVALS_SHOWN: usize = 20;
 
 /// The address of a job's page.
 pub(in crate::ui) fn address(key: &JobKey) -> String {
+    page("jobs", key)
+}
+
+/// The address of the page `/ui/<noun>/` about a job.
+pub(super) fn page(noun: &str, key: &JobKey) -> String {
     let namespace = encoded(key.namespace.as_str());
-    format!("/ui/jobs/{}@{namespace}", encoded(key.id.as_str()))
+    format!("/ui/{noun}/{}@{namespace}", encoded(key.id.as_str()))
 }
 
 /// A link to the page of a job, with its id, and its namespace unless that is the default one.
@@ -80,7 +83,7 @@ fn list(jobs: &[&ListedJob], now: Timestamp, filters: bool) -> Markup {
         html! { "No jobs match." }
     } else {
         html! {
-            "No jobs yet. Try: "
+            "No jobs yet. " a href=(RUN) { "Run one" } ", or try in a terminal: "
             code { "tumen job init -short && tumen job run example.nomad.hcl" }
         }
     };
@@ -175,7 +178,7 @@ pub(in crate::ui) async fn job(
     let mut deployments = body!(deployments, Deployments);
     // An earlier job with the same name may have left some.
     deployments.retain(|d| d.job_create_index == job.create_index);
-    super::deployment::sort(&mut deployments);
+    deployment::sort(&mut deployments);
     let mut allocs = body!(source.read(Read::JobAllocs(key.clone())).await?, Allocs);
     allocs.retain(|alloc| alloc.belongs_to(&job));
     let mut evals = body!(source.read(Read::JobEvals(key.clone())).await?, Evals);
@@ -192,19 +195,21 @@ pub(in crate::ui) async fn job(
         (super::eval::table(now, evals))
         @if older > 0 { p.empty { (older) " older evaluations are not shown." } }
     };
+    let task_actions = job_actions::of_tasks(&job, &allocs);
     let allocations = html! {
         h2 { "Allocations " span.count { (allocs.len()) } }
         (super::alloc::pages(now, allocs, request))
     };
     Ok(View::new("jobs", job.spec.id.to_string())
         .part("head", head(&job, &summary))
+        .part("actions", job_actions::buttons(&job, &summary))
         .part_if("why", why?)
-        .part("actions", job_actions(&job, &summary))
         .part("facts", job_facts(&job, now))
         .part("groups", groups(&job, &summary))
-        .part_if("charts", charts)
         .part_if("deployment", latest(&deployments, now))
         .part("allocations", allocations)
+        .part_if("task-actions", task_actions)
+        .part_if("charts", charts)
         .part("evaluations", evaluations)
         .part_if("deployments", past(&deployments, now)))
 }
@@ -217,17 +222,15 @@ async fn parent(source: &Source, job: &Job, summary: &JobSummary) -> Result<View
     let now = source.now();
     Ok(View::new("jobs", job.spec.id.to_string())
         .part("head", head(job, summary))
+        .part("actions", job_actions::buttons(job, summary))
         .part_if("why", why(source, Subject::Job(key.clone())).await?)
-        .part("actions", job_actions(job, summary))
         .part("facts", job_facts(job, now))
         .part("children", children::list(&key, &jobs, now)))
 }
 
 fn head(job: &Job, summary: &JobSummary) -> Markup {
     html! {
-        p.crumb { a href="/ui/jobs" { "Jobs" } }
-        h1 { (job.spec.name) " " (status(job, summary)) }
-        (tabs(&job.key(), "Overview"))
+        (heading(job, status(job, summary), "Overview"))
         @if let Some(ui) = &job.spec.ui {
             p { (ui.description) }
             p { @for (label, url) in &ui.links {
@@ -239,90 +242,23 @@ fn head(job: &Job, summary: &JobSummary) -> Markup {
     }
 }
 
-/// The links between the pages of a job.
-pub(super) fn tabs(key: &JobKey, current: &str) -> Markup {
+/// The name of a job with `badges`, and the links between its pages.
+pub(super) fn heading(job: &Job, badges: Markup, current: &str) -> Markup {
+    let key = job.key();
     let (id, namespace) = (encoded(key.id.as_str()), encoded(key.namespace.as_str()));
     let all = [
-        ("Overview", address(key)),
-        ("Versions", format!("/ui/versions/{id}@{namespace}")),
+        ("Overview", address(&key)),
+        ("Logs", page("logs", &key)),
+        ("Versions", page("versions", &key)),
         ("Edit", format!("{RUN}?job={id}&namespace={namespace}")),
     ];
     html! {
-        div.tabs {
+        p.crumb { a href="/ui/jobs" { "Jobs" } }
+        h1 { (job.spec.name) " " (badges) }
+        div.tabs role="navigation" aria-label="Job" {
             @for (title, to) in all { a href=(to) aria-current=[(title == current).then_some("page")] { (title) } }
         }
     }
-}
-
-/// What the viewer can do with a job.
-fn job_actions(job: &Job, summary: &JobSummary) -> Markup {
-    let key = job.key();
-    let (id, namespace) = (&key.id, &key.namespace);
-    let flag = match namespace.as_str() {
-        "default" => String::new(),
-        other => format!("-namespace={other} "),
-    };
-    let this = |part: &str| {
-        let (id, namespace) = (encoded(id.as_str()), encoded(namespace.as_str()));
-        format!("/v1/job/{id}{part}?namespace={namespace}")
-    };
-    let command = |name: &str| format!("tumen job {name} {flag}{id}");
-    let mut all = Vec::new();
-    if job.stop {
-        let shown = serde_json::to_value(dto::job(job)).unwrap_or_default();
-        let mut body =
-            json!({"Job": shown, "EnforceIndex": true, "JobModifyIndex": job.job_modify_index});
-        body["Job"]["Stop"] = false.into();
-        let target = format!("/v1/jobs?namespace={}", encoded(namespace.as_str()));
-        all.push(Action::put("Start", target, body, command("start")));
-        let target = format!("{}&purge=true", this(""));
-        let purge = Action::put("Delete", target, json!({}), command("stop -purge")).delete();
-        all.push(purge.ends(format!("This deletes the job {id} and its history.")));
-        return actions(&address(&key), &all);
-    }
-    if job.spec.periodic.is_some() {
-        let target = this("/periodic/force");
-        all.push(Action::put(
-            "Launch now",
-            target,
-            json!({}),
-            command("periodic force"),
-        ));
-    }
-    let parameters = job.spec.parameterized.as_ref();
-    if let Some(parameters) = parameters.filter(|_| job.spec.is_parameterized()) {
-        let required = parameters.meta_required.iter();
-        let keys = required.chain(&parameters.meta_optional);
-        let fields = keys.map(|key| (format!("/Meta/{key}"), key.clone()));
-        let target = this("/dispatch");
-        let dispatch = Action::put("Dispatch", target, json!({}), command("dispatch"));
-        all.push(dispatch.fields(fields.collect()));
-    }
-    if !job.spec.is_parent() && !job.spec.kind.is_system() {
-        for group in &job.spec.groups {
-            let body = json!({"Target": {"Group": group.name}, "Message": "scaled on the web UI"});
-            let command = format!("{} {} COUNT", command("scale"), group.name);
-            let title = format!("instances of {} (now {})", group.name, group.count);
-            let scale = Action::put("Scale", this("/scale"), body, command);
-            all.push(scale.fields(vec![("/Count".to_string(), title)]));
-        }
-    }
-    if job.version > 0 {
-        let body = json!({"JobID": id.to_string()});
-        let command = format!("{} VERSION", command("revert"));
-        let title = format!("version (now {})", job.version);
-        let revert = Action::put("Revert", this("/revert"), body, command);
-        all.push(revert.fields(vec![("/JobVersion".to_string(), title)]));
-    }
-    let running: u32 = summary.groups.values().map(|g| g.running).sum();
-    let ends = match running {
-        0 => format!("This stops the job {id}."),
-        1 => format!("This ends the running instance of {id}."),
-        n => format!("This ends {n} running instances of {id}."),
-    };
-    let stop = Action::put("Stop", this(""), json!({}), command("stop")).delete();
-    all.push(stop.ends(ends));
-    actions(&address(&key), &all)
 }
 
 fn job_facts(job: &Job, now: Timestamp) -> Markup {
@@ -394,6 +330,7 @@ fn latest(deployments: &[Arc<Deployment>], now: Timestamp) -> Option<Markup> {
             (link("deployments", d.id)) " " (badge(d.status.as_str())) " "
             (d.status_description) " " span.soft { "version " (d.job_version) ", " (ago(now, d.create_time)) }
         }
+        (deployment::buttons(d, &address(&d.job_key())))
         (progress(d, now))
     })
 }
@@ -402,6 +339,6 @@ fn past(deployments: &[Arc<Deployment>], now: Timestamp) -> Option<Markup> {
     let past = deployments.get(1..).filter(|past| !past.is_empty())?;
     Some(html! {
         h2 { "Earlier deployments" }
-        (super::deployment::table(now, past))
+        (deployment::table(now, past))
     })
 }

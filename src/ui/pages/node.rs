@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use serde_json::json;
 
 use super::format::{ago, badge, client_link, facts, mib, or_dash, pairs};
-use super::{Action, actions, filter, id_of, paged, passes, why::why};
+use super::{Action, Command, Field, actions, drain, filter, id_of, paged, passes, why::why};
 use super::{Column, PageError, PageRequest, Source, Table, View, bar, body, text};
 use crate::model::node::GossipTransport;
 use crate::model::resources::Amounts;
@@ -16,8 +16,6 @@ use crate::rpc::node::HostStats;
 use crate::rpc::{NodeRequest, NodeResponse, Read};
 
 const STATUSES: [&str; 4] = ["ready", "initializing", "disconnected", "down"];
-
-const END_DRAIN: &str = "End the drain";
 
 /// `/ui/clients`
 pub(in crate::ui) async fn clients(
@@ -116,7 +114,10 @@ pub(in crate::ui) async fn client(
         host(source, &node),
         why(source, Subject::Node(id))
     );
-    let allocs_running = allocs.iter().filter(|a| a.holds_resources()).count();
+    let (buttons, drain) = (
+        node_actions(&node, &allocs),
+        drain::progress(&node, &allocs, now),
+    );
     let resources = resources(&node, &allocs, host.as_ref());
     let allocations = html! {
         h2 { "Allocations " span.count { (allocs.len()) } }
@@ -128,9 +129,10 @@ pub(in crate::ui) async fn client(
     };
     Ok(View::new("clients", node.name.clone())
         .part("head", head)
+        .part("actions", buttons)
         .part_if("why", why?)
-        .part("actions", node_actions(&node, allocs_running))
         .part("facts", node_facts(&node, now))
+        .part_if("drain", drain)
         .part("resources", resources)
         .part_if("charts", charts)
         .part("drivers", driver_table(&node, now))
@@ -151,45 +153,37 @@ async fn host(source: &Source, node: &Node) -> Option<Result<HostStats, String>>
     })
 }
 
-/// What the viewer can do with a client, which has so many running allocations.
-fn node_actions(node: &Node, running: usize) -> Markup {
+/// What the viewer can do with a client.
+fn node_actions(node: &Node, allocs: &[Arc<Allocation>]) -> Markup {
     let id = node.id;
-    let command = |text: &str| format!("tumen node {text} {}", id.short());
     let eligible = |title, value: &str, flag: &str| {
         Action::put(
             title,
             format!("/v1/node/{id}/eligibility"),
             json!({"NodeID": id.to_string(), "Eligibility": value}),
-            command(&format!("eligibility {flag}")),
+            Command::new(&format!("node eligibility {flag}")).arg(id.short()),
         )
-    };
-    let drain = |title, spec: serde_json::Value, flag: &str| {
-        let body = json!({
-            "NodeID": id.to_string(), "DrainSpec": spec, "MarkEligible": title == END_DRAIN,
-        });
-        let target = format!("/v1/node/{id}/drain");
-        Action::put(title, target, body, command(&format!("drain {flag}")))
     };
     let mut all = Vec::new();
     if node.drain.is_some() {
-        all.push(drain(END_DRAIN, json!(null), "-disable"));
+        all.push(drain::end(node));
     } else {
         all.push(match node.eligibility {
             Eligibility::Eligible => eligible("Take no new allocations", "ineligible", "-disable"),
             Eligibility::Ineligible => eligible("Take new allocations", "eligible", "-enable"),
         });
-        let hour = json!({"Deadline": 3_600_000_000_000_i64});
-        let what = format!("This moves {running} allocations to other clients, within an hour.");
-        all.push(drain("Drain", hour, "-enable").ends(what));
+        all.push(drain::start(node, allocs));
     }
-    let command = format!("tumen node meta apply -node-id={} KEY=VALUE", id.short());
-    let meta = Action::put(
-        "Set metadata",
-        format!("/v1/client/metadata?node_id={id}"),
-        json!({}),
-        command,
-    );
-    all.push(meta.field("key", "key").field("/Meta/{key}", "value"));
+    let command = Command::new("node meta apply")
+        .flag("node-id", id.short())
+        .field(" ", "key", "KEY")
+        .text("=")
+        .optional("", "/Meta/{key}", "VALUE");
+    let target = format!("/v1/client/metadata?node_id={id}");
+    let meta = Action::put("Set metadata", target, json!({}), command)
+        .field(Field::text("key", "Key"))
+        .field(Field::text("/Meta/{key}", "Value").optional());
+    all.push(meta);
     actions(&format!("/ui/clients/{id}"), &all)
 }
 

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
-use super::format::{badge, client_link, facts};
-use super::{Action, Column, PageError, Source, Table, View, actions, body, number, text};
+use super::format::{badge, client_link, counted, facts};
+use super::{Action, Column, Command, PageError, Source, Table, View, actions, body, number, text};
 use crate::env::timeout;
 use crate::model::{Member, MemberStatus, Members, NodeId};
-use crate::rpc::api::{RaftView, ServerHealth};
+use crate::rpc::api::{ClusterHealth, RaftView, ServerHealth};
 use crate::rpc::{ApiError, Body, Read};
 
 /// Only the leader knows the health of servers, and the page must not wait for one.
@@ -27,17 +27,18 @@ pub(in crate::ui) async fn servers(source: &Source) -> Result<View, PageError> {
     )
     .await;
     let health = match health.map(|reply| reply.map(|reply| reply.body)) {
-        Ok(Ok(Body::ClusterHealth(health))) => health.servers,
-        _ => Vec::new(),
+        Ok(Ok(Body::ClusterHealth(health))) => Some(health),
+        _ => None,
     };
+    let of_servers = health.as_ref().map_or(&[][..], |health| &health.servers);
     let members = source.members();
     Ok(View::new("servers", "Servers")
-        .part("head", head(raft.as_ref().ok(), &members))
-        .part("raft", raft_table(raft, &members, &health))
+        .part("head", head(raft.as_ref().ok(), health.as_ref(), &members))
+        .part("raft", raft_table(raft, &members, of_servers))
         .part("members", member_table(&members)))
 }
 
-fn head(raft: Option<&RaftView>, members: &Members) -> Markup {
+fn head(raft: Option<&RaftView>, health: Option<&ClusterHealth>, members: &Members) -> Markup {
     let leader = raft.and_then(|raft| {
         let leader = raft.leader?;
         let server = raft.servers.iter().find(|s| s.leader);
@@ -54,6 +55,9 @@ fn head(raft: Option<&RaftView>, members: &Members) -> Markup {
                 }
             }),
             ("Term", html! { @if let Some(raft) = raft { (raft.term) } @else { "–" } }),
+            ("Failure tolerance", html! {
+                @if let Some(health) = health { (counted(health.failure_tolerance.into(), "server")) } @else { "–" }
+            }),
             ("Members alive", html! { (count(MemberStatus::Alive)) " of " (members.len()) }),
             ("Members failed", html! { (count(MemberStatus::Failed)) }),
         ]))
@@ -65,12 +69,13 @@ fn raft_table(
     members: &Members,
     health: &[ServerHealth],
 ) -> Markup {
-    const COLUMNS: [Column; 8] = [
+    const COLUMNS: [Column; 9] = [
         text("Name"),
         text("Role"),
         text("Gossip"),
         text("Health"),
         number("Entries behind"),
+        number("Last contact"),
         text("Address"),
         text("Id"),
         text("Actions"),
@@ -97,7 +102,7 @@ fn raft_table(
                 "Make leader",
                 format!("/v1/operator/raft/transfer-leadership?id={}", s.id),
                 serde_json::json!({}),
-                format!("tumen operator raft transfer-leadership -peer-id={}", s.id),
+                Command::new("operator raft transfer-leadership").flag("peer-id", s.id),
             )
         });
         let seen = members.get(&s.id).map_or("not seen", |m| m.status.as_str());
@@ -114,13 +119,24 @@ fn raft_table(
                 |own| if own.healthy { "healthy" } else { "unhealthy" },
             )),
             html! { @if let Some(own) = own { (newest - own.last_index) } @else { "–" } },
-            html! { code { (s.addr) } },
-            html! { code { (s.id) } },
+            html! {
+                @if let Some(own) = own.filter(|_| !s.leader) { (last_contact(own.last_contact)) } @else { "–" }
+            },
+            html! { code.id { (s.addr) } },
+            html! { code.id title=(s.id) { (s.id.to_string()[..8]) } },
             actions("/ui/servers", lead.as_slice()),
         ];
         table.row(format!("raft-{}", s.id), "", cells);
     }
     html! { h2 { "Raft" } (table.render()) }
+}
+
+/// How long ago the leader has heard from a server.
+fn last_contact(age: Duration) -> String {
+    match age.as_secs() {
+        0 => format!("{} ms ago", age.as_millis()),
+        _ => format!("{} ago", super::format::span(age)),
+    }
 }
 
 /// All members: failed ones first, and servers before clients.

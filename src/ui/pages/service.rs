@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 
-use super::format::{bytes, link, or_dash};
+use super::format::{badge, bytes, link, or_dash};
 use super::job::job_link;
 use super::routes::routes;
 use super::{
@@ -108,7 +108,7 @@ fn instances(rows: &[ServiceRegistration]) -> Markup {
             // Long tags would break the words of all other columns.
             service_link(s.namespace.as_str(), &s.name),
             html! { code.id { (join_host_port(&s.address, s.port)) } },
-            html! { span.id { (s.health.as_str()) } },
+            badge(s.health.as_str()),
             or_dash(&s.tags.join(", ")),
             html! { span.id { (job_link(&key)) } },
             link("allocations", s.alloc_id),

@@ -1,24 +1,29 @@
-//! The pages of namespaces, host volumes and tokens.
+//! The pages of namespaces and host volumes, and what they share with those of tokens.
+
+use std::sync::Arc;
 
 use maud::{Markup, html};
 use serde_json::json;
 
-use super::format::{ago, client_link, encoded, or_dash, span};
+use super::format::{client_link, encoded, or_dash};
 use super::{
-    Action, Column, PageError, PageRequest, Source, Table, View, actions, body, paged, text,
+    Action, Column, Command, Field, PageError, PageRequest, Source, Table, View, actions, body,
+    paged, text,
 };
-use crate::model::Namespace;
-use crate::model::acl::{AclObjects, AclRead};
-use crate::rpc::{Body, Read};
+use crate::model::{Namespace, Node};
+use crate::rpc::Read;
 
 const NAMESPACES: &str = "/ui/namespaces";
 const VOLUMES: &str = "/ui/volumes";
-const TOKENS: &str = "/ui/tokens";
+pub(super) const TOKENS: &str = "/ui/tokens";
 
-fn view(title: &str, content: Markup) -> View {
+/// With more clients, the one for a volume is typed and not chosen from a list.
+const CHOICES_MAX: usize = 100;
+
+pub(super) fn view(title: &str, buttons: Markup, content: Markup) -> View {
     let head = html! {
         h1 { (title) }
-        div.tabs {
+        div.tabs role="navigation" aria-label="Settings" {
             @for (name, to) in [("Namespaces", NAMESPACES), ("Volumes", VOLUMES), ("Tokens", TOKENS)] {
                 a href=(to) aria-current=[(name == title).then_some("page")] { (name) }
             }
@@ -26,10 +31,11 @@ fn view(title: &str, content: Markup) -> View {
     };
     View::new("settings", title)
         .part("head", head)
+        .part("actions", buttons)
         .part("list", content)
 }
 
-fn delete(back: &str, target: String, command: String, ends: String) -> Markup {
+pub(super) fn delete(back: &str, target: String, command: Command, ends: String) -> Markup {
     actions(
         back,
         &[Action::put("Delete", target, json!({}), command)
@@ -52,7 +58,7 @@ pub(in crate::ui) async fn namespaces(source: &Source) -> Result<View, PageError
         let delete = delete(
             NAMESPACES,
             format!("/v1/namespace/{path}"),
-            format!("tumen namespace delete {name}"),
+            Command::new("namespace delete").arg(name),
             format!("This deletes the namespace {name}, if it is empty."),
         );
         let cells = vec![
@@ -63,19 +69,17 @@ pub(in crate::ui) async fn namespaces(source: &Source) -> Result<View, PageError
         ];
         table.row(format!("namespace-{name}"), "", cells);
     }
-    let create = Action::put(
-        "Create",
-        "/v1/namespace".into(),
-        json!({}),
-        "tumen namespace apply NAME".into(),
-    );
-    let create = create
-        .field("/Name", "name")
-        .field("/Description", "description")
-        .ends("If a namespace has this name, it loses its quota and rules.".into());
+    let command = Command::new("namespace apply")
+        .optional(" -description=", "/Description", "TEXT")
+        .field(" ", "/Name", "NAME");
+    let create = Action::put("Create", "/v1/namespace/{name}".into(), json!({}), command)
+        .only_new()
+        .field(Field::text("/Name", "Name"))
+        .field(Field::text("/Description", "Description").optional());
     Ok(view(
         "Namespaces",
-        html! { (actions(NAMESPACES, &[create])) (table.render()) },
+        actions(NAMESPACES, &[create]),
+        table.render(),
     ))
 }
 
@@ -98,10 +102,7 @@ pub(in crate::ui) async fn volumes(
             .map(move |(name, volume)| (node, name, volume))
     });
     let paged = paged(all.collect(), request);
-    let mut table = Table::new(
-        &COLUMNS,
-        html! { "No host volumes. Try: " code { "tumen volume init" } },
-    );
+    let mut table = Table::new(&COLUMNS, "No host volumes.");
     for (node, name, volume) in paged.rows {
         let created = node.created_volumes.iter().find(|one| one.name == *name);
         let delete = created.map(|one| {
@@ -109,11 +110,19 @@ pub(in crate::ui) async fn volumes(
             delete(
                 VOLUMES,
                 format!("/v1/volume/host/{id}?namespace={namespace}"),
-                format!("tumen volume delete -type=host -namespace={namespace} {id}"),
-                format!(
-                    "This deletes the volume {name} on {} with its data.",
-                    node.name
-                ),
+                Command::new("volume delete -type=host")
+                    .namespace(&one.namespace.as_str().into())
+                    .arg(id),
+                match one.plugin.as_str() {
+                    "" => format!(
+                        "This deletes the volume {name} on {}. Its directory stays.",
+                        node.name
+                    ),
+                    _ => format!(
+                        "This deletes the volume {name} on {} with its data.",
+                        node.name
+                    ),
+                },
             )
         });
         let cells = vec![
@@ -125,64 +134,47 @@ pub(in crate::ui) async fn volumes(
         ];
         table.row(format!("volume-{}-{name}", node.id), "", cells);
     }
-    Ok(view("Volumes", html! { (table.render()) (paged.links) }))
+    let namespaces = body!(source.read(Read::Namespaces).await?, Namespaces);
+    let create = create_volume(&nodes, namespaces.iter().map(|one| &one.name).collect());
+    let list = html! { (table.render()) (paged.links) };
+    Ok(view("Volumes", actions(VOLUMES, &[create]), list))
 }
 
-/// `/ui/tokens`. It never shows their secrets.
-pub(in crate::ui) async fn tokens(
-    source: &Source,
-    request: &PageRequest,
-) -> Result<View, PageError> {
-    const COLUMNS: [Column; 6] = [
-        text("Name"),
-        text("Accessor"),
-        text("Policies and roles"),
-        text("Created"),
-        text("Valid for"),
-        text("Actions"),
-    ];
-    if !source.ui.agent.info().acl_enabled {
-        return Ok(view(
-            "Tokens",
-            html! { p.empty { "Access is not controlled. To change that: " code { "tumen operator secure" } } },
-        ));
-    }
-    let paged = match &source.read(Read::Acl(AclRead::Tokens)).await?.body {
-        Body::Acl(objects) if let AclObjects::Tokens(tokens) = &**objects => {
-            paged(tokens.clone(), request)
-        }
-        other => return Err(crate::ui::unexpected(other).into()),
+fn create_volume(nodes: &[Arc<Node>], mut namespaces: Vec<&Namespace>) -> Action {
+    const NAME: &str = "/Volume/Name";
+    const NAMESPACE: &str = "/Volume/Namespace";
+    const NODE: &str = "/Volume/NodeID";
+    namespaces.sort_by_key(|name| **name != Namespace::default());
+    let namespaces = namespaces
+        .iter()
+        .map(|name| (name.to_string(), name.to_string()));
+    let ready = nodes.iter().filter(|node| node.is_ready());
+    let mut clients: Vec<_> = ready
+        .map(|node| (node.id.to_string(), node.name.clone()))
+        .collect();
+    clients.sort_by(|(_, a), (_, b)| a.cmp(b));
+    let client = if clients.len() > CHOICES_MAX {
+        Field::text(NODE, "Id of the client").optional()
+    } else {
+        clients.insert(
+            0,
+            (String::new(), "the one with the fewest volumes".to_string()),
+        );
+        Field::one_of(NODE, "Client", clients)
     };
-    let mut table = Table::new(&COLUMNS, "No tokens.");
-    for token in &paged.rows {
-        let (id, now) = (token.accessor, source.now());
-        let rights: Vec<_> = token
-            .policies
-            .iter()
-            .chain(token.roles.iter().map(|role| &role.name))
-            .map(String::as_str)
-            .collect();
-        let cells = vec![
-            or_dash(&token.name),
-            html! { code { (id) } },
-            html! { @if token.management { "management" } @else { (rights.join(", ")) } },
-            ago(now, token.create_time),
-            html! { @if token.expires.is_set() { (span(token.expires.since(now))) } @else { "unlimited" } },
-            delete(
-                TOKENS,
-                format!("/v1/acl/token/{id}"),
-                format!("tumen acl token delete {id}"),
-                format!(
-                    "Whoever uses the token {:?} loses its rights at once.",
-                    token.name
-                ),
-            ),
-        ];
-        table.row(format!("token-{id}"), "", cells);
-    }
-    let create = html! { p.soft { "To create one: " code { "tumen acl token create -name=NAME -policy=POLICY" } } };
-    Ok(view(
-        "Tokens",
-        html! { (table.render()) (paged.links) (create) },
-    ))
+    let command = Command::shell(r#"printf '%s = "%s"\n'"#)
+        .field(" name ", NAME, "NAME")
+        .field(" namespace ", NAMESPACE, "NAMESPACE")
+        .optional(" node_id ", NODE, "ID")
+        .text(" | tumen volume create -");
+    Action::put(
+        "Create",
+        "/v1/volume/host/create".into(),
+        json!({}),
+        command,
+    )
+    .about("A host volume is a directory on one client, which jobs mount by its name.".into())
+    .field(Field::text(NAME, "Name"))
+    .field(Field::one_of(NAMESPACE, "Namespace", namespaces.collect()))
+    .field(client)
 }

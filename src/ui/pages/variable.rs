@@ -5,11 +5,14 @@ use serde_json::json;
 
 use super::format::{ago, encoded};
 use super::{
-    Action, Column, PageError, PageRequest, Source, Table, View, actions, body, filter, is_chosen,
-    namespace_of, paged, passes, text,
+    Action, Column, Command, Field, PageError, PageRequest, Source, Table, View, actions, body,
+    filter, is_chosen, namespace_of, paged, passes, text,
 };
 use crate::model::VariableMeta;
 use crate::rpc::Read;
+
+/// The field with the value of an item.
+const VALUE: &str = "/Items/{key}";
 
 /// `/ui/variables`
 pub(in crate::ui) async fn variables(
@@ -31,8 +34,11 @@ pub(in crate::ui) async fn variables(
     let mut all = body!(reply, Variables);
     let namespace = encoded(namespace_of(request).as_str());
     let target = format!("/v1/var/{{name}}?cas=0&namespace={namespace}");
-    let command = format!("tumen var put -namespace={namespace} PATH KEY=VALUE");
-    let create = with_item(Action::put("Create", target, json!({}), command).field("name", "path"));
+    let command = Command::new("var put")
+        .namespace(&namespace_of(request))
+        .field(" ", "name", "PATH");
+    let create = Action::put("Create", target, json!({}), item_argument(command));
+    let create = with_item(create.field(Field::text("name", "Path")));
     let head = html! {
         h1 { "Variables " span.count { (all.len()) } }
         (filter("/ui/variables", request, &[], all.iter().map(|v| &v.namespace)))
@@ -66,7 +72,16 @@ fn address(meta: &VariableMeta) -> String {
 }
 
 fn with_item(action: Action) -> Action {
-    action.field("key", "key").field("/Items/{key}", "value")
+    action
+        .field(Field::text("key", "Key"))
+        .field(Field::lines(VALUE, "Value").optional())
+}
+
+fn item_argument(command: Command) -> Command {
+    command
+        .field(" ", "key", "KEY")
+        .text("=")
+        .optional("", VALUE, "VALUE")
 }
 
 /// `/ui/variables/<path>`
@@ -98,9 +113,10 @@ pub(in crate::ui) async fn variable(
         encoded(path),
         meta.modify_index
     );
-    let command = |verb| format!("tumen var {verb} -namespace={namespace} {path}");
-    let delete = Action::put("Delete", target.clone(), json!({}), command("purge"))
+    let command = |words| Command::new(words).namespace(&meta.namespace).arg(path);
+    let delete = Action::put("Delete", target.clone(), json!({}), command("var purge"))
         .delete()
+        .then("/ui/variables")
         .ends(format!("This deletes {path} with all its items."));
     let shown = format!("{}&show=true", address(meta));
     // Its form has all values, since a write replaces all items.
@@ -109,7 +125,7 @@ pub(in crate::ui) async fn variable(
             "Set an item",
             target,
             json!({"Items": variable.items.0}),
-            command("put") + " KEY=VALUE…",
+            item_argument(command("var get -out=json").text(" | tumen var put -in=json -")),
         ))
     });
     let content = html! {
@@ -119,7 +135,7 @@ pub(in crate::ui) async fn variable(
             @if is_shown { a.button href=(address(meta)) { "Hide values" } }
             @else { a.button href=(shown) { "Show and edit values" } }
         }
-        div.actions { (actions(&shown, set.as_slice())) (actions("/ui/variables", &[delete])) }
+        (actions(&shown, &Vec::from_iter(set.into_iter().chain([delete]))))
         (table.render())
     };
     Ok(View::new("variables", path).part("variable", content))

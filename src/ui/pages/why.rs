@@ -43,7 +43,7 @@ fn of_group(group: &GroupWhy) -> Markup {
     }
 }
 
-fn of_placement(placement: &Placement) -> Markup {
+pub(super) fn of_placement(placement: &Placement) -> Markup {
     let nearest = match placement.fitting {
         0 => placement.nearest.as_slice(),
         _ => &[],

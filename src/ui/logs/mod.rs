@@ -1,4 +1,10 @@
-//! Shows the log of a task on the page of its allocation, and follows it.
+//! Shows the log of a task on the page of its allocation, and follows it. [`merged`] does the same
+//! with all logs of a job.
+
+pub(super) mod lines;
+pub(super) mod merged;
+pub(super) mod search;
+mod text;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,12 +15,14 @@ use maud::{Markup, html};
 use crate::env::timeout;
 use crate::http::dto::page::PageRequest;
 use crate::model::{Allocation, Capability, Node, Purpose};
-use crate::rpc::node::{FrameStream, StreamFrame, StreamOpen, StreamOrigin};
+use crate::rpc::node::{FrameStream, StreamOpen, StreamOrigin};
 use crate::rpc::{ApiError, NodeError, Query, Read};
 
 use super::format::encoded;
 use super::source::Source;
 use super::{Ui, View};
+use merged::Merged;
+use text::Text;
 
 /// The name of the page part with the log.
 pub(super) const PART: &str = "logs";
@@ -99,7 +107,7 @@ impl Log {
         );
         html! {
             h2 { "Logs" }
-            div.tabs {
+            div.tabs role="navigation" aria-label="Logs" {
                 @for task in &self.tasks {
                     a href=(page(task, self.kind()))
                         aria-current=[(*task == self.task).then_some("true")] { (task) }
@@ -111,7 +119,7 @@ impl Log {
                 }
                 a href=(raw) { "Raw log" }
             }
-            pre.log data-log tabindex="0" aria-label={ (self.kind()) " of " (self.task) } { (text) }
+            pre.log data-log tabindex="0" role="log" aria-live="off" aria-label={ (self.kind()) " of " (self.task) } { (text) }
         }
     }
 
@@ -144,19 +152,22 @@ impl Log {
 
 /// Adds the last lines of the log to a page that shows one.
 pub(super) async fn fill(source: &Source, view: &mut View) {
-    let Some(log) = view.log.clone() else {
+    let ui = &source.ui;
+    let filled = if let Some(log) = &view.log {
+        log.show(
+            &match timeout(&*ui.env.clock, CLIENT_TIMEOUT, tail(log, ui)).await {
+                Ok(Ok(text)) => text,
+                Ok(Err(error)) => format!("The log is unavailable: {error}"),
+                Err(_) => "The log is unavailable: the client does not respond".to_string(),
+            },
+        )
+    } else if let Some(selection) = &view.job_logs {
+        selection.show(Merged::read(selection, ui).await)
+    } else {
         return;
     };
-    let reading = tail(&log, &source.ui);
-    let text = match timeout(&*source.ui.env.clock, CLIENT_TIMEOUT, reading).await {
-        Ok(Ok(text)) => text,
-        Ok(Err(error)) => format!("The log is unavailable: {error}"),
-        Err(_) => "The log is unavailable: the client does not respond".to_string(),
-    };
-    for (name, content) in &mut view.parts {
-        if *name == PART {
-            *content = log.show(&text);
-        }
+    if let Some((_, content)) = view.parts.iter_mut().find(|(name, _)| *name == PART) {
+        *content = filled;
     }
 }
 
@@ -200,116 +211,5 @@ impl Follow {
                 }
             }
         }
-    }
-}
-
-/// Decodes UTF-8 in pieces that may be split anywhere, and removes terminal escape sequences.
-#[derive(Default)]
-struct Text {
-    /// The first bytes of an incomplete character.
-    incomplete: Vec<u8>,
-    escape: Escape,
-    started: bool,
-}
-
-/// The state within a terminal escape sequence.
-#[derive(Clone, Copy, Default, PartialEq)]
-enum Escape {
-    #[default]
-    None,
-    /// After ESC.
-    Begun,
-    /// After `ESC [`, up to a final byte.
-    Control,
-    /// After `ESC ]`, up to BEL or the next ESC.
-    System,
-}
-
-impl Text {
-    /// Decodes a frame. If the first frame starts in the middle of a line, that line is left out.
-    fn frame(&mut self, frame: &StreamFrame) -> String {
-        let mut bytes = &frame.data[..];
-        if !self.started {
-            self.started = !bytes.is_empty();
-            let cut_line = frame.offset > bytes.len() as u64;
-            if let Some(end) = bytes.iter().position(|b| *b == b'\n').filter(|_| cut_line) {
-                bytes = &bytes[end + 1..];
-            }
-        }
-        self.push(bytes)
-    }
-
-    fn push(&mut self, bytes: &[u8]) -> String {
-        self.incomplete.extend_from_slice(bytes);
-        let bytes = std::mem::take(&mut self.incomplete);
-        let mut shown = String::with_capacity(bytes.len());
-        let mut chunks = bytes.utf8_chunks().peekable();
-        while let Some(chunk) = chunks.next() {
-            shown.extend(chunk.valid().chars().filter(|c| self.shows(*c)));
-            let invalid = chunk.invalid();
-            let is_incomplete =
-                std::str::from_utf8(invalid).is_err_and(|e| e.error_len().is_none());
-            if chunks.peek().is_none() && is_incomplete {
-                self.incomplete = invalid.to_vec();
-            } else if !invalid.is_empty() {
-                shown.push(char::REPLACEMENT_CHARACTER);
-            }
-        }
-        shown
-    }
-
-    /// Updates the escape state, and returns whether the character is visible.
-    fn shows(&mut self, c: char) -> bool {
-        let (next, shown) = match (self.escape, c) {
-            (_, '\u{1b}') => (Escape::Begun, false),
-            (Escape::None, c) => (Escape::None, c == '\n' || c == '\t' || !c.is_control()),
-            (Escape::Begun, '[') => (Escape::Control, false),
-            (Escape::Begun, ']') => (Escape::System, false),
-            (Escape::Begun, _) => (Escape::None, false),
-            (Escape::Control, '\u{40}'..='\u{7e}') => (Escape::None, false),
-            (Escape::System, '\u{7}') => (Escape::None, false),
-            (inside, _) => (inside, false),
-        };
-        self.escape = next;
-        shown
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn frame(offset: u64, data: &[u8]) -> StreamFrame {
-        StreamFrame {
-            offset,
-            data: data.to_vec().into(),
-            ..StreamFrame::default()
-        }
-    }
-
-    #[test]
-    fn characters_and_escape_sequences_may_be_split() {
-        let all = "für \u{1b}[1;31mrot\u{1b}[0m \u{1b}]0;title\u{7}ok\r\n€\n".as_bytes();
-        for cut in 0..all.len() {
-            let mut text = Text::default();
-            let shown = text.push(&all[..cut]) + &text.push(&all[cut..]);
-            assert_eq!(shown, "für rot ok\n€\n", "cut at {cut}");
-        }
-    }
-
-    #[test]
-    fn invalid_utf8_is_replaced() {
-        let mut text = Text::default();
-        assert_eq!(text.push(b"a\xffb\0"), "a\u{fffd}b");
-        assert_eq!(text.push(b"\xe2\x82"), "");
-        assert_eq!(text.push(b"x"), "\u{fffd}x");
-    }
-
-    #[test]
-    fn a_tail_starts_with_a_complete_line() {
-        let mut text = Text::default();
-        assert_eq!(text.frame(&frame(100, b"rest\nnext\n")), "next\n");
-        assert_eq!(text.frame(&frame(105, b"more\n")), "more\n");
-        assert_eq!(Text::default().frame(&frame(5, b"one\nx")), "one\nx");
     }
 }
