@@ -574,6 +574,9 @@ pub struct PlannedJob {
     /// When a periodic job would be launched next.
     #[serde(with = "Since::<3>")]
     pub next_launch: Option<Timestamp>,
+    /// Why the failed groups find no node, unless a quota is the reason.
+    #[serde(with = "HintSince::<5>")]
+    pub placements: SmallMap<String, crate::model::why::Placement>,
 }
 
 pub use crate::model::diff::DesiredUpdates;

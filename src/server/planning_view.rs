@@ -8,7 +8,7 @@ use crate::model::view::SchedulerConfig;
 use crate::model::volume::VolumeClaim;
 use crate::model::{
     AllocId, Allocation, ChildCounts, ClusterView, Deployment, Index, Job, JobKey, Namespace, Node,
-    NodeId, NodeUsage,
+    NodeId, NodeUsage, Plan,
 };
 use crate::state::Snapshot;
 
@@ -19,6 +19,8 @@ pub(super) struct PlanningView<'a> {
     job: Option<Arc<Job>>,
     /// What is used besides the allocations in the snapshot.
     more_used: BTreeMap<NodeId, NodeUsage>,
+    /// A plan of the job that counts as applied.
+    plan: Option<&'a Plan>,
 }
 
 impl<'a> PlanningView<'a> {
@@ -28,6 +30,7 @@ impl<'a> PlanningView<'a> {
             state,
             job: Some(job),
             more_used: BTreeMap::new(),
+            plan: None,
         }
     }
 
@@ -40,7 +43,30 @@ impl<'a> PlanningView<'a> {
             state,
             job: None,
             more_used,
+            plan: None,
         }
+    }
+
+    /// The same with a plan of the job applied. Nodes have the resources of its new allocations in use,
+    /// but do not list them.
+    pub(super) fn after(self, plan: &'a Plan) -> Self {
+        Self {
+            plan: Some(plan),
+            ..self
+        }
+    }
+
+    /// Leaves out the allocations that the plan stops or updates.
+    fn untouched(&self, mut allocs: Vec<Arc<Allocation>>) -> Vec<Arc<Allocation>> {
+        if let Some(plan) = self.plan {
+            allocs.retain(|alloc| {
+                let stops = plan.stops.get(&alloc.node_id).into_iter().flatten();
+                let placed = plan.placements.get(&alloc.node_id).into_iter().flatten();
+                let mut ids = stops.map(|stop| stop.id).chain(placed.map(|new| new.id));
+                !ids.any(|id| id == alloc.id)
+            });
+        }
+        allocs
     }
 }
 
@@ -73,15 +99,38 @@ impl ClusterView for PlanningView<'_> {
     }
 
     fn allocs_of_job(&self, key: &JobKey) -> Vec<Arc<Allocation>> {
-        self.state.allocs_of_job(key)
+        let mut allocs = self.untouched(self.state.allocs_of_job(key));
+        let placed = self
+            .plan
+            .iter()
+            .flat_map(|plan| plan.placements.values().flatten());
+        allocs.extend(
+            placed
+                .filter(|new| new.job_key() == *key)
+                .cloned()
+                .map(Arc::new),
+        );
+        allocs
     }
 
     fn allocs_of_node(&self, id: NodeId) -> Vec<Arc<Allocation>> {
-        self.state.allocs_of_node(id)
+        self.untouched(self.state.allocs_of_node(id))
     }
 
     fn usage(&self, id: NodeId) -> NodeUsage {
         let mut usage = self.state.usage(id);
+        let changes =
+            |plan: &&Plan| plan.stops.contains_key(&id) || plan.placements.contains_key(&id);
+        if let Some(plan) = self.plan.filter(changes) {
+            usage = NodeUsage::default();
+            let kept = self.allocs_of_node(id);
+            let placed = plan.placements.get(&id).into_iter().flatten();
+            for alloc in kept.iter().map(|alloc| &**alloc).chain(placed) {
+                if alloc.holds_resources() {
+                    usage.add(&alloc.resources);
+                }
+            }
+        }
         if let Some(more) = self.more_used.get(&id) {
             usage.merge(more);
         }

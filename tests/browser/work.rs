@@ -61,6 +61,7 @@ fn a_job_is_run_broken_understood_and_repaired() {
     // The plan warns of one mistake.
     edit("memory = 32", "memory = 9000000");
     browser.shows(r"would get no node[^]*memory");
+    browser.shows("The only node cannot take another instance");
     browser.check_state("plan", Some("dark"));
     browser.click("notes");
 

@@ -552,6 +552,7 @@ impl Api for Fake {
                     warnings: Vec::new(),
                     evicted: Vec::new(),
                     next_launch: None,
+                    placements: SmallMap::new(),
                 })),
                 Op::StopAlloc { .. } | Op::LaunchPeriodicJob(_) => {
                     CallResponse::Evaluated { index, eval }

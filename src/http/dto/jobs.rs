@@ -176,6 +176,9 @@ wire! {
         pub index: u64,
         pub job_modify_index: u64,
         pub next_periodic_launch: Option<Rfc3339Time>,
+        /// With `why=true`: why the groups of `failed_tg_allocs` find no node.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        pub placements: BTreeMap<String, crate::model::why::Placement>,
         pub warnings: String,
     }
 

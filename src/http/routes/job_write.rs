@@ -194,6 +194,9 @@ pub(super) async fn plan(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> 
         return Err(unexpected_reply(&reply));
     };
     plan.warnings.extend(warnings);
+    if !ctx.params.flag("why", false)? {
+        plan.placements.clear();
+    }
     let meta = Meta::written(plan.index);
     ctx.json(&convert::planned(&plan), meta)
 }

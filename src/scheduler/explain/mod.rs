@@ -16,6 +16,8 @@ mod quota;
 mod template;
 mod text;
 
+pub use placement::placement;
+
 use std::sync::Arc;
 
 use crate::model::why::{Subject, Why};

@@ -60,7 +60,7 @@ impl Failure {
 }
 
 /// Checks every node of the cluster for one more allocation of `group`.
-pub(super) fn placement(view: &dyn ClusterView, job: &Job, group: &TaskGroup) -> Placement {
+pub fn placement(view: &dyn ClusterView, job: &Job, group: &TaskGroup) -> Placement {
     let mut live = view.allocs_of_job(&job.key());
     live.retain(|a| !a.is_terminal());
     let mut nodes = ProposedNodes::new(view, live.iter());

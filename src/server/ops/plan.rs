@@ -9,6 +9,7 @@ use crate::model::job::JobSpec;
 use crate::model::operation::PlanJob;
 use crate::model::{ClusterView, EvalTrigger, Evaluation, Job};
 use crate::rpc::api::{ApiError, CallResponse, PlannedJob};
+use crate::scheduler::explain::placement;
 use crate::scheduler::{self, Inputs};
 use crate::server::planning_view::PlanningView;
 use crate::state::Snapshot;
@@ -34,6 +35,12 @@ pub(super) async fn dry_run(call: &CallCtx<'_>, op: PlanJob) -> Result<CallRespo
         diff::annotate(&mut diff, &outcome.annotations);
         diff
     });
+    let view = view.after(&outcome.plan);
+    let failed = outcome.eval.failed_groups.iter();
+    let placements = failed
+        .filter(|(_, metric)| metric.quota.is_none())
+        .filter_map(|(name, _)| Some((name.clone(), placement(&view, &job, job.group(name)?))))
+        .collect();
     let mut created_evals = outcome.follow_ups;
     created_evals.extend(outcome.blocked);
     Ok(CallResponse::Planned(Box::new(PlannedJob {
@@ -45,6 +52,7 @@ pub(super) async fn dry_run(call: &CallCtx<'_>, op: PlanJob) -> Result<CallRespo
         created_evals,
         warnings,
         evicted: outcome.evicted,
+        placements,
         next_launch: job.active_schedule().and_then(|p| p.next_launch(ctx.now())),
     })))
 }

@@ -246,6 +246,9 @@ async fn planning_a_job_changes_nothing() {
         planned.failed_groups["web"].dimension_exhausted["memory"],
         1
     );
+    // The node is empty now, but full after the instances that fit.
+    let placement = &planned.placements["web"];
+    assert_eq!((placement.nodes, placement.fitting), (1, 0));
     assert_eq!(cluster.raft.store().snapshot().index(), before);
     cluster.stop().await;
 }

@@ -204,6 +204,11 @@ pub fn planned(plan: &api::PlannedJob) -> JobPlanResponse {
         index: plan.index,
         job_modify_index: plan.job_modify_index,
         next_periodic_launch: plan.next_launch.map(Into::into),
+        placements: plan
+            .placements
+            .iter()
+            .map(|(group, p)| (group.clone(), p.clone()))
+            .collect(),
         warnings: warnings(&plan.warnings),
     }
 }
