@@ -2,6 +2,15 @@
 
 use std::io;
 
+/// `text` as one word of the shell.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_@%+:,./-".contains(c);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text.to_string();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
 /// Decodes the content of a text file: UTF-8, or UTF-16 as Windows and PowerShell's `>` write it,
 /// each with or without a byte order mark. Line ends that are a carriage return alone become line
 /// feeds.

@@ -241,6 +241,7 @@ pub struct CheckWhy {
 /// The command that shows the complete log of a task.
 pub fn logs_command(alloc: AllocId, task: &str, stream: &str) -> String {
     let flag = if stream == "stderr" { "-stderr " } else { "" };
+    let task = super::text::shell_word(task);
     format!("tumen alloc logs {flag}{} {task}", alloc.short())
 }
 

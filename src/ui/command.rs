@@ -5,6 +5,7 @@ use std::fmt::Display;
 use maud::{Markup, Render, html};
 
 use crate::model::Namespace;
+pub(super) use crate::model::text::shell_word as quoted;
 
 /// A line for the shell. Add flags before arguments.
 #[derive(Clone)]
@@ -110,15 +111,6 @@ impl Render for Command {
             }
         }
     }
-}
-
-/// `text` as one word of the shell.
-pub(super) fn quoted(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_@%+:,./-".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_string();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

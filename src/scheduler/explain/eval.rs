@@ -2,6 +2,7 @@
 
 use super::text::{ago, count, list, namespace_flag, quoted, sentence, span, step};
 use super::{ExplainContext, job};
+use crate::model::text::shell_word;
 use crate::model::why::{GroupWhy, Verdict, Why, WhyKind};
 use crate::model::{EvalStatus, Evaluation};
 
@@ -36,7 +37,7 @@ pub(super) fn why(ctx: ExplainContext<'_>, eval: &Evaluation) -> Why {
         format!(
             "tumen why {}{}",
             namespace_flag(&eval.namespace),
-            eval.job_id
+            shell_word(eval.job_id.as_str())
         ),
         "the state of the job",
     ));

@@ -1,5 +1,6 @@
 //! Helpers to format sentences.
 
+use crate::model::text::shell_word;
 use crate::model::why::Step;
 use crate::model::{JobKey, Namespace, Timestamp};
 
@@ -90,7 +91,7 @@ pub(super) fn job_command(verb: &str, job: &JobKey) -> String {
     format!(
         "tumen job {verb} {}{}",
         namespace_flag(&job.namespace),
-        job.id
+        shell_word(job.id.as_str())
     )
 }
 
@@ -136,5 +137,11 @@ mod tests {
         let items = ["a", "b", "c"].map(str::to_string);
         assert_eq!(list(&items), "a, b and c");
         assert_eq!(count(1u32, "node"), "1 node");
+    }
+
+    #[test]
+    fn commands_quote_the_names_of_jobs() {
+        let job = JobKey::new("default", "a;b");
+        assert_eq!(job_command("status", &job), "tumen job status 'a;b'");
     }
 }
