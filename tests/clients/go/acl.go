@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net/http"
 	"slices"
 	"time"
 
@@ -70,15 +71,12 @@ func policies(c *api.Client) {
 	equal(len(read(all.List(nil))), 1)
 }
 
-// as returns a client with another token.
+// as returns a client with this token.
 func as(token *api.ACLToken) *api.Client {
 	config := api.DefaultConfig()
 	config.SecretID = token.SecretID
-	client, err := api.NewClient(config)
-	if err != nil {
-		fail("%v", err)
-	}
-	return client
+	config.HttpClient = &http.Client{Transport: &http.Transport{Proxy: coverage.note}}
+	return value(api.NewClient(config))
 }
 
 func tokens(c *api.Client) {

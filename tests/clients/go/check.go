@@ -74,8 +74,22 @@ func refusal(err error) string {
 	if !errors.As(err, &response) {
 		fail("this must be refused by the agent, but the error is: %v", err)
 	}
+	coverage.lastWas(expectedError)
 	return fmt.Sprintf("%d %s", response.StatusCode(), response.Body())
 }
+
+// refusedByName checks that a call fails with an error that names a feature which Tumen lacks.
+func refusedByName(feature string, err error) {
+	holds(err != nil, "it is refused")
+	contains(err.Error(), feature)
+	coverage.lastWas(unsupported)
+}
+
+// errorOf returns the error of a call with a value and metadata.
+func errorOf[T, Meta any](_ T, _ Meta, err error) error { return err }
+
+// writeError is errorOf for a call without a value.
+func writeError(_ *api.WriteMeta, err error) error { return err }
 
 func equal(got, want any) {
 	if !reflect.DeepEqual(got, want) {

@@ -4,33 +4,10 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"time"
 
 	"github.com/hashicorp/nomad/api"
 )
-
-func agent(c *api.Client) {
-	own := c.Agent()
-	leader := value(c.Status().Leader())
-	equal(value(c.Status().Peers()), []string{leader})
-	equal(value(c.Status().RegionLeader("north")), leader)
-	equal(value(c.Regions().List()), []string{"north"})
-	equal([]string{value(own.Region()), value(own.Datacenter())}, []string{"north", "dc1"})
-	equal(value(own.Self()).Member.Name, value(own.NodeName()))
-	equal(value(own.Members()).Members[0].Status, "alive")
-	equal(value(own.Servers()), []string{leader})
-	holds(value(own.Health()).Server.Ok, "the server is healthy")
-	ok(own.ForceLeave("nobody"))
-	stop := make(chan struct{})
-	defer close(stop)
-	frames, errors := own.Monitor(stop, &api.QueryOptions{Params: map[string]string{"server_id": "leader"}})
-	ok(own.Reload(nil, nil)) // which is logged
-	select {
-	case frame := <-frames:
-		equal(frame.FileEvent, "log")
-	case err := <-errors:
-		ok(err)
-	}
-}
 
 func operator(c *api.Client) {
 	all := c.Operator()
@@ -39,9 +16,11 @@ func operator(c *api.Client) {
 	ok(all.RaftTransferLeadershipByID(server.ID, nil))
 	ok(all.RaftTransferLeadershipByAddress(server.Address, nil))
 	contains(refusal(all.RaftRemovePeerByID("00000000-0000-0000-0000-000000000001", nil)), "was not found")
+	contains(refusal(all.RaftRemovePeerByAddress(server.Address, nil)), "400 ") // Nomad takes only ids
 	config := read(all.AutopilotGetConfiguration(nil))
 	config.MaxTrailingLogs = 77
 	done(all.AutopilotSetConfiguration(config, nil))
+	equal(read(all.AutopilotGetConfiguration(nil)).MaxTrailingLogs, uint64(77))
 	equal(read(all.AutopilotCASConfiguration(config, nil)), false)
 	equal(read(all.AutopilotServerHealth(nil)).Servers[0].ID, server.ID)
 	contains(string(value(all.Metrics(nil))), "Gauges")
@@ -53,6 +32,29 @@ func operator(c *api.Client) {
 	equal(read(all.SchedulerGetConfiguration(nil)).SchedulerConfig.SchedulerAlgorithm, api.SchedulerAlgorithmBinpack)
 	ok(c.System().ReconcileSummaries())
 	ok(c.System().GarbageCollect())
+}
+
+func upgradeCheck(c *api.Client) {
+	holds(read(c.Operator().UpgradeCheckVaultWorkloadIdentity(nil)).Ready(), "no job needs a Vault token")
+}
+
+func nodeIdentity(c *api.Client) {
+	all, id := c.Nodes().Identity(), read(c.Nodes().List(nil))[0].ID
+	claims := func() map[string]any { return value(all.Get(&api.NodeIdentityGetRequest{NodeID: id}, nil)).Claims }
+	first := claims()
+	equal([]any{first["nomad_node_id"], first["nomad_node_pool"]}, []any{id, "default"})
+	value(all.Renew(&api.NodeIdentityRenewRequest{NodeID: id}, nil))
+	eventually("it is replaced", func() bool { return claims()["jti"] != first["jti"] })
+}
+
+func nodeClients(c *api.Client) {
+	id := read(c.Nodes().List(nil))[0].ID
+	for _, direct := range []*api.Client{
+		value(c.GetNodeClient(id, nil)),
+		value(c.GetNodeClientWithTimeout(id, time.Minute, nil)),
+	} {
+		equal(direct.Address(), c.Address())
+	}
 }
 
 func pools(c *api.Client) {
@@ -70,6 +72,8 @@ func nodes(c *api.Client) {
 	all := c.Nodes()
 	id := read(all.List(nil))[0].ID
 	equal(len(read(all.PrefixList(id[:8]))), 1)
+	withResources := &api.QueryOptions{Params: map[string]string{"resources": "true"}}
+	holds(read(all.PrefixListOpts(id[:8], withResources))[0].NodeResources.Memory.MemoryMB > 0, "it has memory")
 	equal(read(all.Allocations(id, nil))[0].NodeID, id)
 	holds(value(all.Stats(id, nil)).Memory.Total > 0, "it has memory")
 	equal(len(value(all.CSIVolumes(id, nil))), 0)
@@ -83,6 +87,8 @@ func nodes(c *api.Client) {
 		holds(message.Level != api.MonitorMsgLevelError, message.Message)
 	}
 	equal(read(all.Info(id, nil)).LastDrain.Status, api.DrainStatusComplete)
+	value(all.UpdateDrainOpts(id, &api.DrainOptions{MarkEligible: true}, nil))
+	equal(read(all.Info(id, nil)).SchedulingEligibility, "eligible")
 	ok(all.GC(id, nil))
 	holds(read(all.Purge(id, nil)).NodeModifyIndex > drain.LastIndex, "it is purged")
 }

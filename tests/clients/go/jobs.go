@@ -37,6 +37,7 @@ func jobs(c *api.Client) {
 	source := &api.JobSubmission{Source: text, Format: "hcl2"}
 	registered := read(all.RegisterOpts(job, &api.RegisterOptions{Submission: source}, nil))
 	contains(refused(all.EnforceRegister(job, 0, nil)), api.RegisterEnforceIndexErrPrefix)
+	equal(read(all.EnforceRegister(job, registered.JobModifyIndex, nil)).JobModifyIndex, registered.JobModifyIndex)
 	running(c)
 	equal(read(all.PlanOpts(job, &api.PlanOptions{Diff: true}, nil)).Diff.Type, "None")
 	equal(read(all.Submission("web", 0, nil)).Source, text)
@@ -77,13 +78,27 @@ func allocations(c *api.Client) {
 	restarted(1)
 	ok(all.RestartAllTasks(alloc, nil))
 	restarted(2)
-	holds(value(all.Stop(alloc, nil)).EvalID != "", "there is an evaluation")
-	eventually("it is collected", func() bool {
-		// This method always fails: it expects JSON, and the response is empty, as Nomad's is.
-		_ = all.GC(alloc, nil)
-		_, _, err := c.AllocFS().List(alloc, "/", nil)
-		return err != nil
-	})
+}
+
+func collection(c *api.Client) {
+	stopped := func() *api.Allocation {
+		alloc := running(c)
+		holds(value(c.Allocations().Stop(alloc, nil)).EvalID != "", "there is an evaluation")
+		eventually("it has ended", func() bool { return read(c.Allocations().Info(alloc.ID, nil)).ClientTerminalStatus() })
+		read(c.AllocFS().List(alloc, "/", nil))
+		return alloc
+	}
+	collected := func(alloc *api.Allocation) {
+		eventually("it is collected", func() bool { return errorOf(c.AllocFS().List(alloc, "/", nil)) != nil })
+	}
+	first := stopped()
+	ok(c.Nodes().GcAlloc(first.ID, nil))
+	collected(first)
+	second := stopped()
+	// This method always fails: it expects JSON, and the response is empty, as Nomad's is.
+	contains(fmt.Sprint(c.Allocations().GC(second, nil)), "0 byte response")
+	coverage.lastWas(expectedError)
+	collected(second)
 }
 
 func files(c *api.Client) {
@@ -111,6 +126,12 @@ func healthy(c *api.Client) string {
 	alloc := running(c)
 	read(c.Deployments().SetAllocHealth(alloc.DeploymentID, []string{alloc.ID}, nil, nil))
 	return alloc.DeploymentID
+}
+
+// unblocking needs the first deployment of web, while it runs.
+func unblocking(c *api.Client) {
+	// Only deployments in several regions are ever blocked.
+	contains(refused(c.Deployments().Unblock(running(c).DeploymentID, nil)), "400 ")
 }
 
 func deployments(c *api.Client) {
@@ -146,6 +167,12 @@ func deployments(c *api.Client) {
 	equal(ended, []string{"0 failed", "1 successful", "2 successful"})
 }
 
+func differences(c *api.Client) {
+	_, diffs, _, err := c.Jobs().VersionsOpts("web", &api.VersionsOptions{Diffs: true, DiffVersion: new(uint64(1))}, nil)
+	ok(err)
+	equal(names(diffs, func(diff *api.JobDiff) string { return diff.Type }), []string{"Edited", "None", "Edited"})
+}
+
 func versions(c *api.Client) {
 	all := c.Jobs()
 	found, diffs, _, err := all.Versions("web", true, nil)
@@ -155,6 +182,12 @@ func versions(c *api.Client) {
 	done(all.TagVersion("web", 0, "first", "", nil))
 	equal(*read(all.VersionByTag("web", "first", nil)).Stable, true)
 	done(all.UntagVersion("web", "first", nil))
+	contains(fmt.Sprint(errorOf(all.VersionByTag("web", "first", nil))), "not found")
+	done(all.TagVersionOpts("web", "newest", &api.TagVersionRequest{Latest: true}, nil))
+	equal(*read(all.VersionByTag("web", "newest", nil)).Version, uint64(2))
+	remark := &api.ScalingRequest{Target: map[string]string{"Group": "web"}, Message: "no data", Error: true}
+	read(all.ScaleWithRequest("web", remark, nil))
+	equal(read(all.ScaleStatus("web", nil)).TaskGroups["web"].Events[0].Message, "no data")
 	read(all.Scale("web", "web", new(2), "more", false, nil, nil))
 	equal(read(all.ScaleStatus("web", nil)).TaskGroups["web"].Desired, 2)
 	policy := read(c.Scaling().ListPolicies(nil))[0]
@@ -177,6 +210,11 @@ func launches(c *api.Client) {
 	child := read(all.Dispatch("call", map[string]string{"a": "b"}, []byte("data"), "", nil)).DispatchedJobID
 	equal(string(read(all.Info(child, nil)).Payload), "data")
 	contains(refused(all.DispatchOpts(&api.DispatchOptions{JobID: "call"}, nil)), "required meta")
+	again := &api.DispatchOptions{JobID: "call", Meta: map[string]string{"a": "b"}, Priority: 70}
+	once := &api.WriteOptions{IdempotencyToken: "once"}
+	child = read(all.DispatchOpts(again, once)).DispatchedJobID
+	equal(read(all.DispatchOpts(again, once)).DispatchedJobID, child)
+	equal(*read(all.Info(child, nil)).Priority, 70)
 	read(all.Deregister("tick", false, nil))
 	equal(*read(all.Info("tick", nil)).Stop, true)
 	read(all.DeregisterOpts("call", &api.DeregisterOptions{Purge: true}, nil))

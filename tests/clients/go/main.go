@@ -1,9 +1,11 @@
 // Calls an agent with Nomad's Go client, and checks what that returns.
 //
-// NOMAD_ADDR is the address of an agent with access control and without any token yet. OIDC_PROVIDER is
-// that of an OpenID Connect provider where everybody is signed in.
+// NOMAD_ADDR is the address of an agent of the region north on this machine, with a gossip key, a log
+// file, access control and no token yet. OIDC_PROVIDER is that of an OpenID Connect provider where
+// everybody is signed in.
 //
-// To cover more of the API, add a function to subjects.
+// The program fails unless every method of the library that makes a request is called by a subject that
+// passes: see coverage.go.
 package main
 
 import (
@@ -34,39 +36,64 @@ var subjects = []subject{
 	{"login with OpenID Connect", loginWithOIDC},
 	{"introduction tokens", introductionTokens},
 	{"namespaces", namespaces},
+	{"quotas", quotas},
 	{"variables", variables},
 	{"locks", locks},
 	{"keyring", keyring},
 	{"jobs", jobs},
 	{"allocations", allocations},
+	{"garbage collection", collection},
+	{"task schedules", taskSchedules},
 	{"files", files},
+	{"unblocking", unblocking},
 	{"deployments", deployments},
+	{"differences", differences},
 	{"versions", versions},
 	{"launches", launches},
 	{"catalog", catalog},
 	{"evaluations", evaluations},
+	{"host volumes", hostVolumes},
+	{"volume claims", volumeClaims},
+	{"CSI reads", csiReads},
+	{"CSI writes", csiWrites},
+	{"lists of CSI plugins", csiPluginLists},
+	{"Sentinel", sentinel},
+	{"recommendations", recommendations},
+	{"licenses", licenses},
 	{"agent", agent},
+	{"members", members},
+	{"servers", servers},
+	{"gossip keys", gossipKeys},
+	{"monitor", monitor},
+	{"log export", logExport},
+	{"host", host},
+	{"CPU profile", cpuProfile},
+	{"named profiles", namedProfiles},
+	{"trace", trace},
+	{"schedulers", schedulers},
+	{"raw requests", rawRequests},
+	{"upgrade check", upgradeCheck},
+	{"node identity", nodeIdentity},
+	{"node clients", nodeClients},
 	{"operator", operator},
 	{"pools", pools},
 	{"nodes", nodes},
 }
 
 func main() {
-	client, err := api.NewClient(api.DefaultConfig())
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(2)
-	}
+	client := as(&api.ACLToken{})
 	failed := 0
 	for _, subject := range subjects {
-		if err := attempt(subject, client); err != nil {
+		err := attempt(subject, client)
+		coverage.endSubject(err == nil)
+		if err != nil {
 			failed++
 			fmt.Printf("FAILED %s: %v\n", subject.name, err)
 		} else {
 			fmt.Printf("ok     %s\n", subject.name)
 		}
 	}
-	if failed > 0 {
+	if complete := coverage.report(); failed > 0 || !complete {
 		os.Exit(1)
 	}
 }
@@ -78,8 +105,8 @@ func attempt(subject subject, client *api.Client) (err error) {
 		case nil:
 		case difference:
 			err = found
-		default:
-			panic(found)
+		default: // such as a field that is missing in a response
+			err = fmt.Errorf("%v\n%s", found, debug.Stack())
 		}
 	}()
 	debug.SetTraceback("all")

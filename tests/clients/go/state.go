@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"slices"
 	"strings"
@@ -44,6 +45,24 @@ func namespaces(c *api.Client) {
 	done(c.Variables().Delete("a", inTeam))
 	done(all.Delete("team", nil))
 	equal(len(read(all.List(nil))), 1)
+}
+
+func quotas(c *api.Client) {
+	all := c.Quotas()
+	limit := &api.QuotaLimit{Region: "north", RegionLimit: &api.QuotaResources{CPU: new(4000), MemoryMB: new(2048)}}
+	done(all.Register(&api.QuotaSpec{Name: "team", Description: "d", Limits: []*api.QuotaLimit{limit}}, nil))
+	found := read(all.Info("team", nil))
+	equal([]any{found.Description, *found.Limits[0].RegionLimit.CPU}, []any{"d", 4000})
+	equal(read(all.List(nil)), []*api.QuotaSpec{found})
+	equal([]int{len(read(all.PrefixList("te", nil))), len(read(all.PrefixList("x", nil)))}, []int{1, 0})
+
+	// Programs find what is used of a limit by its hash.
+	usage := read(all.Usage("team", nil))
+	equal(*usage.Used[base64.StdEncoding.EncodeToString(found.Limits[0].Hash)].RegionLimit.CPU, 0)
+	equal(read(all.ListUsage(nil)), []*api.QuotaUsage{usage})
+	equal([]int{len(read(all.PrefixListUsage("te", nil))), len(read(all.PrefixListUsage("x", nil)))}, []int{1, 0})
+	done(all.Delete("team", nil))
+	contains(refused(all.Info("team", nil)), "404 ")
 }
 
 func variables(c *api.Client) {
@@ -128,6 +147,11 @@ func locks(c *api.Client) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+	own := locker()
+	equal(value(own.Acquire(ctx)), "app/lock")
+	ok(own.Renew(ctx))
+	ok(own.Release(ctx))
+	holds(errors.Is(own.Renew(ctx), api.ErrLockConflict), "a lock that was released cannot be renewed")
 	ran := false
 	leaser := c.NewLockLeaser(locker())
 	err := leaser.Start(ctx, func(ctx context.Context) error {
