@@ -6,9 +6,13 @@ import time
 import nomad
 from nomad.api import exceptions
 
+from recorder import RECORDER, Outcome
 
-def client(token):
-    return nomad.Nomad(address=os.environ["NOMAD_ADDR"], token=token, timeout=60)
+NOWHERE = "00000000-0000-0000-0000-000000000000"
+
+
+def client(token, session=None):
+    return nomad.Nomad(address=os.environ["NOMAD_ADDR"], token=token, timeout=60, session=session)
 
 
 def refused(kind, call, *args, **options):
@@ -19,6 +23,25 @@ def refused(kind, call, *args, **options):
         assert type(error) is kind, f"{type(error)}: {error}"
         return error.nomad_resp.text
     raise AssertionError(f"this must be refused, but it returned {result}")
+
+
+def refused_by_name(call, *args):
+    """Checks that a call fails as a feature of Nomad Enterprise."""
+    equal(refused(exceptions.BaseNomadException, call, *args), "Nomad Enterprise only endpoint")
+    RECORDER.last_was(Outcome.REFUSED_BY_NAME)
+
+
+def finds(objects, key, field="ID"):
+    """Checks `in` and `[]` with a key that exists, and `in` with one that does not."""
+    assert key in objects and NOWHERE not in objects
+    equal(objects[key][field], key)
+
+
+def lists(objects, key, field="ID"):
+    """Checks `for` and `len` with the key of one of the objects."""
+    keys = [one[field] for one in objects]
+    assert key in keys, keys
+    equal(len(objects), len(keys))
 
 
 def equal(got, want):

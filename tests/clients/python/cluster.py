@@ -2,7 +2,7 @@
 
 from nomad.api import exceptions
 
-from check import equal, eventually, refused
+from check import equal, eventually, refused, refused_by_name
 
 
 def agent(api):
@@ -10,16 +10,36 @@ def agent(api):
     equal(api.agent.get_agent()["member"]["Name"], member["Name"])
     leader = api.status.leader.get_leader()
     equal(api.status.peers.get_peers(), [leader])
-    equal(api.agent.get_servers(), [leader])
+    assert leader in api.status.leader and leader in api.status.peers and "nope" not in api.status.peers
+    equal(len(api.status.leader), len(leader))
+    equal(([peer for peer in api.status.peers], len(api.status.peers), api.status.peers[leader]), ([leader], 1, leader))
     equal(api.operator.get_configuration()["Servers"][0]["Address"], leader)
     assert "by address" in refused(exceptions.BadRequestNomadException, api.operator.delete_peer, leader)
-    equal(api.agent.join_agent(f"{member['Addr']}:{member['Port']}")["num_joined"], 0)  # it is the agent itself
-    assert "own address" in refused(exceptions.BaseNomadException, api.agent.update_servers, leader)
     equal(api.agent.force_leave("nobody"), 200)
     equal(api.regions.get_regions(), ["global"])
+    assert "global" in api.regions and "nope" not in api.regions
+    equal(([region for region in api.regions], len(api.regions), api.regions["global"]), (["global"], 1, "global"))
     assert "Gauges" in api.metrics.get_metrics()
     assert api.system.initiate_garbage_collection() and api.system.reconcile_summaries()
-    equal(refused(exceptions.BaseNomadException, api.sentinel.get_policies), "Nomad Enterprise only endpoint")
+
+
+def joining(api):
+    [member] = api.agent.get_members()["Members"]
+    equal(api.agent.join_agent(f"{member['Addr']}:{member['Port']}")["num_joined"], 1)
+
+
+def servers(api):
+    leader = api.status.leader.get_leader()
+    equal(api.agent.update_servers([leader]), 200)
+    equal(api.agent.get_servers(), [leader])
+
+
+def sentinel(api):
+    refused_by_name(api.sentinel.get_policies)
+    refused_by_name(api.sentinel.get_policy, "rule")
+    refused_by_name(api.sentinel.create_policy, "rule", {"Name": "rule"})
+    refused_by_name(api.sentinel.update_policy, "rule", {"Name": "rule"})
+    refused_by_name(api.sentinel.delete_policy, "rule")
 
 
 def nodes(api):
@@ -36,4 +56,4 @@ def nodes(api):
     assert api.node.purge_node(node)["NodeModifyIndex"] > 0
 
 
-SUBJECTS = [agent, nodes]
+SUBJECTS = [agent, joining, servers, sentinel, nodes]

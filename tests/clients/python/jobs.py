@@ -1,10 +1,12 @@
 """A job from its file to its end. Each subject continues where the one before has ended."""
 
+import base64
 from pathlib import Path
 
+import requests
 from nomad.api import exceptions
 
-from check import equal, eventually, refused
+from check import client, equal, eventually, finds, lists, refused
 
 
 def parsed(api):
@@ -23,6 +25,7 @@ def registration(api):
     evaluation = api.jobs.register_job(job)["EvalID"]
     alloc = running(api, 0)
     equal(api.job.get_job("web")["Meta"], {"team": "shop"})
+    equal([one["Meta"] for one in api.jobs.get_jobs(filter_='Type == "service"', meta=True)], [{"team": "shop"}])
     equal(api.job.get_summary("web")["Summary"]["web"]["Running"], 1)
     equal(api.allocation.get_allocation(alloc)["EvalID"], evaluation)
     equal(api.allocations.get_allocations(prefix=alloc[:8])[0]["ID"], alloc)
@@ -39,6 +42,21 @@ def registration(api):
     thread.start()
     equal(events.get(timeout=60)["Events"][0]["Key"], "web")
     stop.set()
+
+
+def operators(api):
+    alloc = api.allocation.get_allocation(running(api, 0))
+    finds(api.allocation, alloc["ID"])
+    lists(api.allocations, alloc["ID"])
+    for one, every, key in [
+        (api.job, api.jobs, "web"),
+        (api.evaluation, api.evaluations, alloc["EvalID"]),
+        (api.deployment, api.deployments, alloc["DeploymentID"]),
+        (api.node, api.nodes, alloc["NodeID"]),
+    ]:
+        finds(one, key)
+        finds(every, key)
+        lists(every, key)
 
 
 def tasks(api):
@@ -96,15 +114,31 @@ def launches(api):
     equal(api.job.get_job(child)["Meta"], {"a": "b"})
 
 
-def removal(api):
+def stopped(api):
+    """An allocation that has ended, and still has its files."""
     alloc = running(api, 4)
+    eventually(lambda: api.client.cat.read_file(alloc, "web/local/out") == "hello\n")
     api.allocation.stop_allocation(alloc)
     eventually(lambda: api.allocation[alloc]["ClientStatus"] == "complete")
-    api.client.gc_allocation.garbage_collect(alloc)
-    refused(exceptions.URLNotFoundNomadException, api.client.ls.list_files, alloc)
+    return alloc
+
+
+def following(api):
+    # The library returns a stream only at its end, so the file is removed when the response has begun.
+    alloc, session = stopped(api), requests.Session()
+    session.hooks["response"].append(lambda *_, **__: api.client.gc_allocation.garbage_collect(alloc))
+    frames = client(api.get_token(), session).client.stream_file.stream(alloc, 0, "start", "web/local/out")
+    assert base64.b64encode(b"hello\n").decode() in frames and "file deleted" in frames, frames
+
+
+def removal(api):
+    api.client.gc_allocation.garbage_collect(first := stopped(api))
+    refused(exceptions.URLNotFoundNomadException, api.client.ls.list_files, first)
+    second = stopped(api)
     api.client.gc_all_allocations.garbage_collect()
+    refused(exceptions.URLNotFoundNomadException, api.client.ls.list_files, second)
     api.job.deregister_job("web", purge=True)
     assert "web" not in api.jobs
 
 
-SUBJECTS = [registration, tasks, deployments, launches, removal]
+SUBJECTS = [registration, operators, tasks, deployments, launches, following, removal]

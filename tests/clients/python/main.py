@@ -1,10 +1,9 @@
 """Calls an agent with python-nomad, and checks what that returns.
 
-NOMAD_ADDR is the address of an agent with access control, and NOMAD_TOKEN the secret of its first token. To cover
-more of the API, add a function to SUBJECTS.
+NOMAD_ADDR is the address of an agent with access control and without any token yet. The program fails unless every
+method of the library that makes a request is called by a subject that passes: see recorder.py.
 """
 
-import os
 import sys
 import traceback
 
@@ -12,15 +11,15 @@ from nomad.api import exceptions
 
 import cluster
 import jobs
-from check import client, equal, refused
+from check import NOWHERE, client, equal, eventually, lists, refused
+from recorder import RECORDER
 
 READER = 'namespace "default" {\n  policy = "read"\n}\n'
-NOWHERE = "00000000-0000-0000-0000-000000000000"
 
 
 def tokens(api):
     own = api.acl.get_self_token()
-    equal(own["SecretID"], os.environ["NOMAD_TOKEN"])
+    equal((own["SecretID"], own["Type"]), (api.get_token(), "management"))
     text = refused(exceptions.BadRequestNomadException, api.acl.generate_bootstrap)
     assert text.startswith("ACL bootstrap already done (reset index: "), text
 
@@ -60,7 +59,12 @@ def namespaces(api):
     assert "py" in api.namespace and "nope" not in api.namespace
     assert "py" in api.namespaces and "nope" not in api.namespaces
     equal(api.namespaces["py"]["Name"], "py")
-    equal(len(api.namespaces), 2)
+    lists(api.namespaces, "py", "Name")
+    # The library looks for an ID, which namespaces have in neither Nomad nor Tumen.
+    try:
+        raise AssertionError(api.namespace["py"])
+    except KeyError as error:
+        equal(error.args, ("ID",))
     equal([one["Name"] for one in api.namespaces.get_namespaces(prefix="p")], ["py"])
     assert api.namespace.delete_namespace("py").ok
     text = refused(exceptions.BaseNomadException, api.namespace.delete_namespace, "default")
@@ -78,7 +82,10 @@ def variables(api):
     updated = api.variable.create_variable("py/db", {"Items": {"user": "b"}}, cas=created["ModifyIndex"])
     equal(updated["CreateIndex"], created["CreateIndex"])
     assert "py/db" in api.variable and "nope" not in api.variable
-    assert "py/db" in api.variables
+    equal(api.variable["py/db"], updated)
+    assert "py/db" in api.variables and "nope" not in api.variables
+    equal(api.variables["py/db"]["ModifyIndex"], updated["ModifyIndex"])
+    equal([one["Path"] for one in api.variables], ["py/db"])
     equal([one["Path"] for one in api.variables.get_variables(prefix="py/")], ["py/db"])
     refused(conflict, api.variable.delete_variable, "py/db", cas=created["ModifyIndex"])
     equal(api.variable.delete_variable("py/db", cas=updated["ModifyIndex"]).status_code, 204)
@@ -96,16 +103,19 @@ SUBJECTS = [policies, tokens, namespaces, variables, *jobs.SUBJECTS, *cluster.SU
 
 
 def main():
-    api = client(os.environ["NOMAD_TOKEN"])
+    api = client(client(None).acl.generate_bootstrap()["SecretID"])
+    eventually(lambda: [node for node in api.nodes.get_nodes() if node["Status"] == "ready"])
     failed = False
     for subject in SUBJECTS:
         try:
             subject(api)
+            RECORDER.end_subject(passed=True)
             print(f"ok     {subject.__name__}")
         except Exception:  # of any kind: the other subjects still run
+            RECORDER.end_subject(passed=False)
             failed = True
             print(f"FAILED {subject.__name__}: {traceback.format_exc()}")
-    return failed
+    return not RECORDER.report() or failed
 
 
 if __name__ == "__main__":
