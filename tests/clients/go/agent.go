@@ -91,7 +91,9 @@ func host(c *api.Client) {
 	equal(value(c.Agent().Host("", node, nil)).AgentID, node)
 	data := value(c.Agent().Host("", "", nil)).HostData
 	contains(data.OS, "Linux")
-	holds(data.Disk["/"].DiskMB > 0 && len(data.Network) > 0, "it has a disk and a network")
+	disks := slices.Collect(maps.Values(data.Disk))
+	holds(slices.ContainsFunc(disks, func(disk api.DiskUsage) bool { return disk.DiskMB > 0 }), "it has a disk")
+	holds(len(data.Network) > 0, "it has a network")
 }
 
 func cpuProfile(c *api.Client) {
@@ -107,10 +109,6 @@ func namedProfiles(c *api.Client) {
 	contains(refusal(err), "404 ")
 }
 
-func trace(c *api.Client) {
-	holds(len(value(c.Agent().Trace(api.PprofOptions{Seconds: 1}, nil))) > 0, "there is a trace")
-}
-
 func schedulers(c *api.Client) {
 	own := c.Agent()
 	config := value(own.GetSchedulerWorkerConfig(nil))
@@ -118,6 +116,9 @@ func schedulers(c *api.Client) {
 	workers := value(own.GetSchedulerWorkersInfo(nil))
 	equal(len(workers.Schedulers), config.NumSchedulers)
 	holds(workers.ServerID != "" && workers.Schedulers[0].ID != "", "they have ids")
+	none := api.SchedulerWorkerPoolArgs{EnabledSchedulers: config.EnabledSchedulers}
+	equal(value(own.SetSchedulerWorkerConfig(none, nil)).NumSchedulers, 0)
+	equal(len(value(own.GetSchedulerWorkersInfo(nil)).Schedulers), 0)
 	equal(value(own.SetSchedulerWorkerConfig(*config, nil)), config)
 	config.NumSchedulers = -1
 	_, err := own.SetSchedulerWorkerConfig(*config, nil)

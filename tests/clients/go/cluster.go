@@ -87,6 +87,8 @@ func nodes(c *api.Client) {
 		holds(message.Level != api.MonitorMsgLevelError, message.Message)
 	}
 	equal(read(all.Info(id, nil)).LastDrain.Status, api.DrainStatusComplete)
+	// Otherwise, its replacement would start while the node is purged.
+	read(c.Jobs().Deregister("web", true, nil))
 	value(all.UpdateDrainOpts(id, &api.DrainOptions{MarkEligible: true}, nil))
 	equal(read(all.Info(id, nil)).SchedulingEligibility, "eligible")
 	ok(all.GC(id, nil))

@@ -34,13 +34,12 @@ func isHandle(pointer reflect.Type) bool {
 	return false
 }
 
-// isPromoted tells whether a handle has a method from another one, which it embeds.
+// isPromoted tells whether a handle has a method from a type that it embeds: options, or another
+// handle, which is listed itself.
 func isPromoted(handle reflect.Type, method string) bool {
 	for field := range handle.Elem().Fields() {
 		if _, found := reflect.PointerTo(field.Type).MethodByName(method); found && field.Anonymous {
-			if isHandle(reflect.PointerTo(field.Type)) {
-				return true
-			}
+			return true
 		}
 	}
 	return false

@@ -56,7 +56,6 @@ var subjects = []subject{
 	{"volume claims", volumeClaims},
 	{"CSI reads", csiReads},
 	{"CSI writes", csiWrites},
-	{"lists of CSI plugins", csiPluginLists},
 	{"Sentinel", sentinel},
 	{"recommendations", recommendations},
 	{"licenses", licenses},

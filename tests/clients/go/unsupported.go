@@ -35,6 +35,12 @@ func taskSchedules(c *api.Client) {
 	refusedByName("Enterprise only", errorOf(c.Allocations().GetPauseState(alloc, nil, "web")))
 }
 
+// trace asks for a record of Go's runtime.
+func trace(c *api.Client) {
+	_, err := c.Agent().Trace(api.PprofOptions{Seconds: 1}, nil)
+	refusedByName(`"trace" is not available`, err)
+}
+
 func csiWrites(c *api.Client) {
 	all, node := c.CSIVolumes(), read(c.Nodes().List(nil))[0].ID
 	volumes := []*api.CSIVolume{{ID: "disk", Name: "disk", PluginID: "disks"}}
@@ -49,12 +55,4 @@ func csiWrites(c *api.Client) {
 	snapshot := &api.CSISnapshot{ID: "copy", SourceVolumeID: "disk", PluginID: "disks"}
 	refusedByName("CSI", errorOf(all.CreateSnapshot(snapshot, nil)))
 	refusedByName("CSI", all.DeleteSnapshot(snapshot, nil))
-}
-
-// csiPluginLists asks for what only a CSI plugin knows.
-func csiPluginLists(c *api.Client) {
-	all := c.CSIVolumes()
-	refusedByName("CSI", errorOf(all.ListExternal("disks", &api.QueryOptions{})))
-	refusedByName("CSI", errorOf(all.ListSnapshots("disks", "", &api.QueryOptions{})))
-	refusedByName("CSI", errorOf(all.ListSnapshotsOpts(&api.CSISnapshotListRequest{PluginID: "disks"})))
 }

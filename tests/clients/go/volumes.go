@@ -70,4 +70,8 @@ func csiReads(c *api.Client) {
 	equal(len(read(c.CSIPlugins().List(nil))), 0)
 	equal(refused(all.Info("disk", nil)), "404 volume not found")
 	equal(refused(c.CSIPlugins().Info("disks", nil)), "404 plugin not found")
+	const noPlugin = "500 no such plugin"
+	equal(refused(all.ListExternal("disks", &api.QueryOptions{})), noPlugin)
+	equal(refused(all.ListSnapshots("disks", "", &api.QueryOptions{})), noPlugin)
+	equal(refused(all.ListSnapshotsOpts(&api.CSISnapshotListRequest{PluginID: "disks"})), noPlugin)
 }
