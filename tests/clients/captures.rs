@@ -249,7 +249,7 @@ fn replay(replay: &mut Replay<'_>, text: &str, token: &str, end: &str) {
 
 #[test]
 fn recorded_requests_get_the_recorded_responses() {
-    let agent = crate::start();
+    let agent = crate::start("region = \"north\"\n");
     let mut state = Replay {
         agent: &agent,
         ids: BTreeMap::new(),
