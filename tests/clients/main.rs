@@ -12,6 +12,7 @@
 #[allow(dead_code, reason = "it is shared with other tests")]
 mod agent;
 mod captures;
+mod discovery;
 mod libraries;
 #[path = "../common/ports.rs"]
 mod ports;
