@@ -127,9 +127,14 @@ pub(super) fn buttons(deployment: &Deployment, back: &str) -> Markup {
         let body = json!({"DeploymentID": id.to_string(), "All": true});
         all.push(act("Promote", "promote", body));
     }
-    let paused = deployment.status == DeploymentStatus::Paused;
-    let body = json!({"DeploymentID": id.to_string(), "Pause": !paused});
-    all.push(act(if paused { "Resume" } else { "Pause" }, "pause", body));
+    let pause = |pause: bool| json!({"DeploymentID": id.to_string(), "Pause": pause});
+    all.push(match deployment.status {
+        DeploymentStatus::Paused | DeploymentStatus::Pending => {
+            act("Resume", "pause", pause(false))
+        }
+        DeploymentStatus::Blocked => act("Unblock", "unblock", json!({})),
+        _ => act("Pause", "pause", pause(true)),
+    });
     let reverts = if deployment.groups.values().any(|g| g.auto_revert) {
         " The job goes back to its last stable version, if it has one."
     } else {
