@@ -68,6 +68,8 @@ pub(crate) struct Listing {
     next_token: String,
     reverse: bool,
     filter: Option<Filter>,
+    /// Whether the items are sorted by their keys.
+    sorts: bool,
 }
 
 /// A page of a list.
@@ -100,7 +102,15 @@ impl Listing {
             next_token: params.text("next_token").to_string(),
             reverse: params.flag("reverse", false)?,
             filter,
+            sorts: true,
         })
+    }
+
+    /// Leaves the items in their order unless a page or `reverse` is requested. For lists that earlier
+    /// versions did not page: scripts may rely on that order.
+    pub(crate) fn keeping_order(self) -> Self {
+        let sorts = self.per_page.is_some() || !self.next_token.is_empty() || self.reverse;
+        Self { sorts, ..self }
     }
 
     /// The part of a list that contains the page, if the list is sorted by [`Key::Created`] and has no
@@ -161,7 +171,7 @@ impl Listing {
         show: impl Fn(&T) -> Value,
     ) -> Result<Page<T>, HttpError> {
         let mut items: Vec<T> = items.into_iter().collect();
-        if !items.is_sorted_by(|a, b| key(a) <= key(b)) {
+        if self.sorts && !items.is_sorted_by(|a, b| key(a) <= key(b)) {
             items.sort_by(|a, b| key(a).cmp(&key(b)));
         }
         let page = self.page_of_sorted(&items, |_| true, key, fields, show)?;

@@ -103,7 +103,7 @@ fn every_list_is_filtered_paged_and_reversed() {
             (ids.collect::<Vec<_>>(), next)
         };
         // Objects that the scheduler adds meanwhile come last.
-        let (all, _) = ids(&[]);
+        let (all, _) = ids(&["per_page=100"]);
         assert!(all.len() > 1, "{path}");
         let (first, next) = ids(&["per_page=1"]);
         let next = format!("next_token={next}");

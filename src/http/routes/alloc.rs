@@ -39,7 +39,7 @@ pub(super) fn stubs(
 ) -> Result<Response, HttpError> {
     let resources = ctx.params.flag("resources", false)?;
     let states = ctx.params.flag("task_states", true)?;
-    let page = page(ctx, allocs)?;
+    let page = page(ctx, &Listing::of(&ctx.params)?, allocs)?;
     ctx.rows(&page.items, meta.next(page.next_token), &|a, out| {
         write_json(&convert::alloc_stub(a, resources, states), out)
     })
@@ -48,9 +48,9 @@ pub(super) fn stubs(
 /// The allocations that the query parameters select.
 pub(super) fn page<'a>(
     ctx: &Ctx,
+    listing: &Listing,
     allocs: &'a [Arc<Allocation>],
 ) -> Result<Page<&'a Arc<Allocation>>, HttpError> {
-    let listing = Listing::of(&ctx.params)?;
     let matches = has_prefix(ctx, "alloc")?;
     listing.page(
         allocs.iter().filter(|a| matches(a.id.0)),

@@ -159,7 +159,7 @@ async fn subresource(ctx: &Ctx, key: JobKey, suffix: &str) -> Result<Response, H
             let reply = ctx.read(Read::JobEvals(key)).await?;
             let meta = Meta::of(&reply);
             let evals = body!(reply, Evals);
-            let page = Listing::of(&ctx.params)?.page(
+            let page = Listing::of(&ctx.params)?.keeping_order().page(
                 &evals,
                 |e| Key::Created(e.create_index, e.id.0),
                 fields_of::<Evaluation>(),

@@ -28,9 +28,11 @@ async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let reply = ctx.read(Read::RootKeys).await?;
     let meta = Meta::of(&reply);
+    let mut keys = body!(reply, RootKeys);
+    keys.sort_by_key(|key| (key.meta.create_time, key.meta.id));
     super::list::page_as(
         ctx,
-        body!(reply, RootKeys),
+        keys,
         meta,
         |key| Key::Created(key.meta.create_time.0.unsigned_abs(), key.meta.id),
         |key| RootKeyMeta {

@@ -11,7 +11,8 @@ use crate::http::fields::fields_of;
 use crate::http::page::{Key, Listing};
 use crate::http::respond::Meta;
 
-/// Responds with a page of `items`, in the order of their keys. The filter applies to their JSON.
+/// Responds with `items`, or with a page of them in the order of their keys. The filter applies to
+/// their JSON.
 pub(super) fn page<T: Clone + Serialize + DeserializeOwned>(
     ctx: &Ctx,
     items: impl IntoIterator<Item = T>,
@@ -30,7 +31,8 @@ pub(super) fn page_as<T: Clone, J: Serialize + DeserializeOwned>(
     convert: impl Fn(&T) -> J,
 ) -> Result<Response, HttpError> {
     let show = |item: &T| as_value(&convert(item));
-    let page = Listing::of(&ctx.params)?.page(items, key, fields_of::<J>(), show)?;
+    let listing = Listing::of(&ctx.params)?.keeping_order();
+    let page = listing.page(items, key, fields_of::<J>(), show)?;
     let shown: Vec<J> = page.items.iter().map(convert).collect();
     ctx.json(&shown, meta.next(page.next_token))
 }

@@ -102,7 +102,8 @@ async fn allocations(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
     let reply = ctx.read(Read::NodeAllocs(id)).await?;
     let meta = Meta::of(&reply);
     let found = body!(reply, Allocs);
-    let page = super::alloc::page(ctx, &found)?;
+    let listing = Listing::of(&ctx.params)?.keeping_order();
+    let page = super::alloc::page(ctx, &listing, &found)?;
     ctx.rows(&page.items, meta.next(page.next_token), &|a, out| {
         write_json(&convert::alloc(a), out)
     })
