@@ -90,6 +90,9 @@ fn logs_of_instances_are_interleaved_searched_and_followed() {
     agent.ok(&["alloc", "signal", "-s=HUP", alloc["ID"].as_str().unwrap()]);
     browser.shows(r"≈\d\d:\d\d:\d\d\s+\w+ web\[\d\]\s+reloaded");
     browser.check_state("logs", Some("dark"));
+    agent.eventually("the job is deployed", |agent| {
+        (agent.api("/v1/job/shop/deployment")["Status"] == "successful").then_some(())
+    });
     agent.ok(&["job", "scale", "-detach", "shop", "3"]);
     count("accepted", 9);
     count(r"≈[\d:]+\s+\S+ \S+\s+reloaded", 1);
