@@ -1,30 +1,33 @@
 //! Builds and starts an agent from its configuration, step by step.
 
+mod http_server;
+mod peers;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use futures_util::future::{join, join_all};
-use tokio::sync::{mpsc, watch};
+use futures_util::future::join_all;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::driver::Drivers;
 use crate::client::{self, Client, Identity};
 use crate::consensus::{self, Consensus};
 use crate::env::{Env, Listener, Store};
-use crate::federation::{self, Federation};
+use crate::federation;
 use crate::gossip::{self, Gossip, PlainGossip};
-use crate::http::{self, App, Audit, OtherRegions};
-use crate::model::node::{DrainSpec, GossipTransport};
+use crate::http::Audit;
+use crate::model::node::DrainSpec;
 use crate::model::operation::NodeCredentials;
 use crate::model::{Caller, MemberRecord, NodeId, ServerRole};
 use crate::rpc::serve::Services;
 use crate::rpc::{
-    AgentApi, Api, CallerApi, Gateway, JoinApi, NodeApi, Pool, RemoteApi, RemoteNodes, TaskSocket,
-    gateways, task_sockets,
+    AgentApi, Api, CallerApi, Gateway, JoinApi, Pool, RemoteApi, RemoteNodes, TaskSocket, gateways,
+    task_sockets,
 };
-use crate::ui::Ui;
 
+use self::peers::Peers;
 use super::audit;
 use super::client_role::{self, ClientContext};
 use super::config::{Addrs, Config};
@@ -35,7 +38,6 @@ use super::keys::AgentKeys;
 use super::local_agent::{Components, LocalAgent};
 use super::member_cache::MemberCache;
 use super::name_server;
-use super::peer_discovery::PeerDiscovery;
 use super::reload::ReloadRequests;
 use super::rpc_services::rpc_services;
 use super::secure::{self, Issuer, Renewal, SecureError};
@@ -298,26 +300,6 @@ struct Builder {
     audit: Option<Audit>,
 }
 
-/// The discovery of other agents, and what it provides to other subsystems.
-struct Peers {
-    discovery: Subsystem,
-    cache: MemberCache,
-    joiner: Joiner,
-    federation: Federation,
-    /// The rpc addresses of the servers.
-    servers: watch::Receiver<Vec<SocketAddr>>,
-    gossip_transport: watch::Receiver<GossipTransport>,
-    /// Cancelled after one attempt to join each address.
-    join_attempted: CancellationToken,
-}
-
-/// Where HTTP requests arrive: at the http port, from tasks, and from other regions.
-type HttpListeners = (
-    Box<dyn Listener>,
-    mpsc::Receiver<TaskSocket>,
-    Box<dyn Listener>,
-);
-
 impl Builder {
     async fn prepare(config: Config, env: Env, bound: Addrs) -> Result<Self, BuildError> {
         let dirs = dirs::create(&env, &config).await?;
@@ -407,58 +389,6 @@ impl Builder {
             .start(record, self.keys.ring(), token.clone())
             .map_err(|e| BuildError::Gossip(Box::new(e)))?;
         Ok((gossip, Subsystem::new("gossip", token, task)))
-    }
-
-    async fn start_discovery(
-        &self,
-        gossip: &Gossip,
-        record: MemberRecord,
-    ) -> Result<Peers, BuildError> {
-        let (env, pool, store) = (self.env.clone(), self.pool.clone(), self.store.clone());
-        let (servers, servers_seen) = watch::channel(Vec::new());
-        let saved = federation::load_saved(&*store).await?;
-        let peers = (gossip.members(), servers_seen.clone());
-        let federation = Federation::new(env.clone(), pool.clone(), record.clone(), peers, saved);
-        let joiner = Joiner::new(env.clone(), gossip.clone(), pool, federation.clone());
-        let cache = MemberCache::new(store.clone());
-        let (gossip_transport, gossip_transport_seen) = watch::channel(GossipTransport::default());
-        let join_attempted = CancellationToken::new();
-        let discovery = PeerDiscovery {
-            env,
-            joiner: joiner.clone(),
-            join: self.config.join.clone(),
-            members: gossip.members(),
-            cache: cache.clone(),
-            own_id: record.id,
-            is_server: record.server.is_some(),
-            servers,
-            udp_blocked: gossip.udp_blocked(),
-            gossip_transport,
-            process: self.process.clone(),
-            join_attempted: join_attempted.clone(),
-        };
-        let token = self.process.child_token();
-        let (stop, regions) = (token.clone(), federation.clone());
-        let authoritative = self.config.acl.authoritative_region.clone();
-        let authoritative = authoritative.filter(|_| record.server.is_some());
-        let (seeker, addrs) = (joiner.clone(), self.config.join.clone());
-        let run = async move {
-            let find = authoritative
-                .iter()
-                .map(|region| seeker.find_region(region, &addrs));
-            let regions = join(regions.run(&*store), join_all(find));
-            let regions = stop.run_until_cancelled(regions);
-            tokio::join!(discovery.run(stop.clone()), regions);
-        };
-        Ok(Peers {
-            federation,
-            discovery: Subsystem::start("discovery", token, &self.process, run),
-            cache,
-            joiner,
-            servers: servers_seen,
-            gossip_transport: gossip_transport_seen,
-            join_attempted,
-        })
     }
 
     /// The cluster's API, through the local server if there is one, else through a remote one.
@@ -574,60 +504,6 @@ impl Builder {
         let serve = crate::rpc::serve(env, listener, services, tokens, token.clone());
         let runtime = &self.env.network_runtime;
         runtime.enter(|| Subsystem::start("rpc", token, &self.process, serve))
-    }
-
-    fn http_app(
-        &self,
-        (api, own_api): (&Arc<dyn Api>, Arc<dyn Api>),
-        local: &Arc<dyn AgentApi>,
-        client: Option<&Client>,
-        federation: &Federation,
-    ) -> App {
-        let own = client.map(|c| (c.node_id(), Arc::new(c.clone()) as Arc<dyn NodeApi>));
-        let nodes = RemoteNodes::new(self.pool.clone(), own, self.rpc_token.clone());
-        let nodes = Arc::new(nodes);
-        let ui = Ui {
-            api: api.clone(),
-            agent: local.clone(),
-            nodes: nodes.clone(),
-            env: self.env.clone(),
-        };
-        App {
-            api: api.clone(),
-            own_api,
-            agent: local.clone(),
-            nodes,
-            env: self.env.clone(),
-            pages: self.config.ui_enabled.then(|| crate::ui::pages(ui)),
-            limits: self.config.limits,
-            audit: self.audit.clone(),
-            regions: Some(OtherRegions::new(federation.clone())),
-        }
-    }
-
-    fn serve_http(
-        &self,
-        (listener, task_sockets, tunnels): HttpListeners,
-        app: App,
-        renewal: Option<Renewal>,
-    ) -> Subsystem {
-        let token = self.process.child_token();
-        let push = self.config.metrics_push.clone();
-        let push = http::push_metrics(app.clone(), push, token.clone());
-        let tasks = http::serve_tasks(task_sockets, app.clone(), token.clone());
-        let regions = http::serve_regions(tunnels, app.clone(), token.clone());
-        let serve = http::serve(self.tls.http_listener(listener), app, token.clone());
-        let expiry = self.tls.clone().warn_of_expiry(token.clone());
-        let stop = token.clone();
-        let renew = async move {
-            if let Some(renewal) = renewal {
-                renewal.run(stop).await;
-            }
-        };
-        let run = async move {
-            tokio::join!(serve, tasks, regions, push, expiry, renew);
-        };
-        Subsystem::start("http", token, &self.process, run)
     }
 }
 

@@ -1,0 +1,78 @@
+//! Starts the HTTP API and the web UI, with the tasks that end together with them.
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+
+use super::Builder;
+use crate::agent::secure::Renewal;
+use crate::agent::subsystem::Subsystem;
+use crate::client::Client;
+use crate::env::Listener;
+use crate::federation::Federation;
+use crate::http::{self, App, OtherRegions};
+use crate::rpc::{AgentApi, Api, NodeApi, RemoteNodes, TaskSocket};
+use crate::ui::Ui;
+
+/// Where HTTP requests arrive: at the http port, from tasks, and from other regions.
+type HttpListeners = (
+    Box<dyn Listener>,
+    mpsc::Receiver<TaskSocket>,
+    Box<dyn Listener>,
+);
+
+impl Builder {
+    pub(super) fn http_app(
+        &self,
+        (api, own_api): (&Arc<dyn Api>, Arc<dyn Api>),
+        local: &Arc<dyn AgentApi>,
+        client: Option<&Client>,
+        federation: &Federation,
+    ) -> App {
+        let own = client.map(|c| (c.node_id(), Arc::new(c.clone()) as Arc<dyn NodeApi>));
+        let nodes = RemoteNodes::new(self.pool.clone(), own, self.rpc_token.clone());
+        let nodes = Arc::new(nodes);
+        let ui = Ui {
+            api: api.clone(),
+            agent: local.clone(),
+            nodes: nodes.clone(),
+            env: self.env.clone(),
+        };
+        App {
+            api: api.clone(),
+            own_api,
+            agent: local.clone(),
+            nodes,
+            env: self.env.clone(),
+            pages: self.config.ui_enabled.then(|| crate::ui::pages(ui)),
+            limits: self.config.limits,
+            audit: self.audit.clone(),
+            regions: Some(OtherRegions::new(federation.clone())),
+        }
+    }
+
+    pub(super) fn serve_http(
+        &self,
+        (listener, task_sockets, tunnels): HttpListeners,
+        app: App,
+        renewal: Option<Renewal>,
+    ) -> Subsystem {
+        let token = self.process.child_token();
+        let push = self.config.metrics_push.clone();
+        let push = http::push_metrics(app.clone(), push, token.clone());
+        let tasks = http::serve_tasks(task_sockets, app.clone(), token.clone());
+        let regions = http::serve_regions(tunnels, app.clone(), token.clone());
+        let serve = http::serve(self.tls.http_listener(listener), app, token.clone());
+        let expiry = self.tls.clone().warn_of_expiry(token.clone());
+        let stop = token.clone();
+        let renew = async move {
+            if let Some(renewal) = renewal {
+                renewal.run(stop).await;
+            }
+        };
+        let run = async move {
+            tokio::join!(serve, tasks, regions, push, expiry, renew);
+        };
+        Subsystem::start("http", token, &self.process, run)
+    }
+}
