@@ -1,7 +1,7 @@
-//! The tasks of this process, and the CPU time that they use, for profiles.
+//! The Tokio tasks of this process, and the CPU time that they use, for profiles.
 //!
 //! Every task is listed from its start to its end. CPU time is only measured during a
-//! [`CpuRecording`], because that takes two system calls for each step of a task. Nothing here may
+//! [`CpuRecording`], because that takes two system calls for each poll of a task. Nothing here may
 //! influence a decision: it is not part of the simulation.
 
 #![allow(
@@ -45,7 +45,7 @@ pub struct TaskInfo {
     pub id: u64,
     pub name: String,
     pub age: Duration,
-    /// How often it has run, from one wait to the next.
+    /// How often it has been polled.
     pub steps: u64,
     pub is_running: bool,
 }
@@ -87,7 +87,7 @@ impl Listing {
         Self(entry)
     }
 
-    /// Runs one step of the task.
+    /// Runs one poll of the task.
     pub(super) fn step<T>(&self, step: impl FnOnce() -> T) -> T {
         let before = self.begin_step();
         let result = step();

@@ -12,7 +12,7 @@ use crate::rpc::Read;
 
 const NOTHING: [(); 0] = [];
 
-/// Checks a right, and blocks if the request is a blocking query.
+/// Checks a permission, and blocks if the request is a blocking query.
 async fn read(ctx: &Ctx, access: Access) -> Result<Meta, HttpError> {
     Ok(Meta::of(&ctx.read(Read::Authorize(access)).await?))
 }

@@ -1,6 +1,6 @@
 //! Coordinates the deployments of [multiregion](crate::model::multiregion) jobs.
 //!
-//! While there is one, this task asks the other regions how far they are, and then starts, completes or
+//! While there is one, this task polls the progress of the other regions, and then starts, completes or
 //! fails the deployment here. A region that does not respond makes it wait.
 
 use std::sync::Arc;
@@ -101,7 +101,7 @@ async fn progress_in(ctx: &Ctx, region: &JobRegion, job: &Job, rollout: Uuid) ->
     }
 }
 
-/// How far this region is with a rollout.
+/// The progress of a rollout in this region.
 pub(in crate::server) fn progress(view: &Snapshot, key: &JobKey, rollout: Uuid) -> Progress {
     let row = view.job_row(key);
     let versions = row.as_ref().map_or(&[][..], |row| &row.versions);
