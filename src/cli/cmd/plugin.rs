@@ -43,7 +43,7 @@ fn status(ctx: &mut Ctx, args: &StatusArgs) -> CommandResult {
     let call = call.query_opt("prefix", args.plugin.as_ref());
     let found: Vec<Value> = call.read().context("Error querying CSI plugins")?;
     if let Some(prefix) = args.plugin.as_ref().filter(|_| found.is_empty()) {
-        let text = format!("No plugins(s) with prefix or ID {prefix:?} found");
+        let text = format!("No plugin(s) with prefix or ID {prefix:?} found");
         return Err(CommandError::new(text));
     }
     if let Some(done) = ctx.print_formatted(&args.format, || Ok(found.clone().into())) {

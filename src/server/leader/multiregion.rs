@@ -90,15 +90,14 @@ async fn advance(ctx: &Ctx, deployment: &Deployment, job: &Job) {
 async fn progress_in(ctx: &Ctx, region: &JobRegion, job: &Job, rollout: Uuid) -> Progress {
     let query = Query::now(Read::Rollout(job.key(), rollout));
     let response = async { ctx.federation()?.read(&region.name, query).await };
-    match response.await.map(|response| response.body) {
-        Ok(Body::Rollout(progress)) => progress,
-        Ok(_) => Progress::Unknown,
-        Err(error) => {
-            let region = &region.name;
-            tracing::debug!(target: "server", region, %error, "could not ask for a deployment");
-            Progress::Unknown
-        }
-    }
+    let error = match response.await.map(|response| response.body) {
+        Ok(Body::Rollout(progress)) => return progress,
+        Ok(_) => "the response does not match the request".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    let region = &region.name;
+    tracing::debug!(target: "server", region, error, "could not ask for a deployment");
+    Progress::Unknown
 }
 
 /// The progress of a rollout in this region.

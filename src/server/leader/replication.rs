@@ -25,7 +25,7 @@ const WAIT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_secs(1);
 /// The maximum number of tokens in one entry of the log.
-const TOKENS_AT_ONCE: usize = 1000;
+const TOKEN_BATCH_SIZE: usize = 1000;
 
 /// Returns the index of the authoritative region up to which the copy is complete.
 pub(super) fn start(ctx: &Arc<Ctx>, term: &TaskSet) -> watch::Receiver<Index> {
@@ -82,7 +82,8 @@ async fn round(ctx: &Ctx, region: &str, after: Index) -> Result<Index, String> {
     for change in changes(*theirs, replicated(&ctx.snapshot(), ctx.now())) {
         let applied = ctx.propose(change).await.map_err(|e| e.to_string())?;
         if let ChangeResult::Refused(reason) = applied.outcome {
-            tracing::debug!(target: "server", %reason, "keeping what is still in use");
+            // Such as the deletion of a namespace that still has jobs here.
+            tracing::warn!(target: "server", region, %reason, "a replicated change was refused");
         }
     }
     Ok(response.index)
@@ -148,7 +149,7 @@ fn changes(theirs: Replicated, ours: Replicated) -> Vec<Change> {
     if put != Replicated::default() || delete != AclGarbage::default() {
         changes.push(replicate(put, delete));
     }
-    changes.extend(tokens.put.chunks(TOKENS_AT_ONCE).map(|tokens| {
+    changes.extend(tokens.put.chunks(TOKEN_BATCH_SIZE).map(|tokens| {
         let put = Replicated {
             tokens: tokens.to_vec(),
             ..Replicated::default()
