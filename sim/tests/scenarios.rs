@@ -613,3 +613,26 @@ fn templates_never_return_to_an_older_value() {
         }
     });
 }
+
+/// The other servers go on, so the caller must get the chance to ask one of them.
+#[test]
+fn a_stale_query_does_not_keep_waiting_at_a_server_that_is_cut_off() {
+    sim(1, (3, 1), async |cluster: &mut Cluster| {
+        let path = format!("/v1/jobs?stale&wait=60s&index={}", cluster.view().index());
+        let request = (Method::GET, path.as_str(), serde_json::Value::Null);
+        let (agent, limit) = (cluster.machine("s3").http(), Duration::from_secs(20));
+        let cut_off = async {
+            cluster.env.clock.sleep(Duration::from_secs(10)).await;
+            cluster.cut("s3", "s1");
+            cluster.cut("s3", "s2");
+        };
+        let query = async {
+            let began = cluster.env.clock.now();
+            let response = send_request(&cluster.env, agent, request, limit).await;
+            assert_eq!(response.unwrap().status, 200);
+            assert!(cluster.env.clock.now() - began > Duration::from_secs(10));
+        };
+        tokio::join!(query, cut_off);
+        cluster.heal();
+    });
+}

@@ -449,7 +449,7 @@ impl Builder {
             pool: self.pool.clone(),
             keys: self.keys.clone(),
             secure: self.tls.rpc.clone().filter(|_| self.config.secure),
-            servers: peers.servers.clone(),
+            servers: peers.servers.live.clone(),
             consensus: server.map(|s| s.consensus.clone()),
             server: server.map(|s| s.server.clone()),
             reloads: self.reloads.clone(),

@@ -50,9 +50,9 @@ impl MemberCache {
     }
 }
 
-/// The members to save, servers first: all other live members. If no server is alive, `saved`
-/// members that are not alive are kept too, unless they have left; if no member is alive, all are
-/// kept.
+/// The members to save, servers first: all other live members. Of the `saved` members that are not
+/// alive and have not left, the servers are kept too unless most servers are alive, and the clients if
+/// no server is. If no member is alive, all are kept.
 pub(super) fn members_to_save(
     members: &Members,
     own: uuid::Uuid,
@@ -66,12 +66,18 @@ pub(super) fn members_to_save(
     if records.is_empty() {
         return saved.to_vec();
     }
-    if records.iter().all(|record| record.server.is_none()) {
-        let status = |r: &MemberRecord| members.get(&r.id).map(|m| m.status);
-        let missing = |r: &&MemberRecord| {
-            !matches!(status(r), Some(MemberStatus::Alive | MemberStatus::Left))
-        };
-        records.extend(saved.iter().filter(missing).cloned());
+    let is_server = |record: &&MemberRecord| record.server.is_some();
+    let status = |r: &MemberRecord| members.get(&r.id).map(|m| m.status);
+    let missing = saved
+        .iter()
+        .filter(|r| !matches!(status(r), Some(MemberStatus::Alive | MemberStatus::Left)));
+    let live_servers = records.iter().filter(is_server).count();
+    let missing_servers = missing.clone().filter(is_server);
+    if live_servers == 0 {
+        records.extend(missing.cloned());
+    } else if live_servers <= missing_servers.clone().count() {
+        // The live ones may be cut off from the others.
+        records.extend(missing_servers.cloned());
     }
     records.sort_by_key(|record| record.server.is_none());
     records.truncate(MEMBERS_MAX);
@@ -161,6 +167,23 @@ pub(super) mod tests {
         check(MemberStatus::Failed, &["node-3", "node-2"]);
         check(MemberStatus::Left, &["node-2"]);
         assert_eq!(members_to_save(&Members::new(), own, &before), before);
+    }
+
+    #[test]
+    fn failed_servers_are_kept_unless_most_are_alive() {
+        use MemberStatus::{Alive, Failed};
+        let own = Uuid::from_u128(9);
+        let of = |servers: [MemberStatus; 3]| -> Members {
+            let all = (1..)
+                .zip(servers)
+                .map(|(n, status)| member(n, true, status));
+            all.map(|m| (m.record.id, m)).collect()
+        };
+        let before = members_to_save(&of([Alive; 3]), own, &[]);
+        let after = |servers| members_to_save(&of(servers), own, &before);
+        assert_eq!(names(&after([Failed, Alive, Alive])), ["node-2", "node-3"]);
+        let all = ["node-3", "node-1", "node-2"];
+        assert_eq!(names(&after([Failed, Failed, Alive])), all);
     }
 
     /// Format version 1 must stay readable.

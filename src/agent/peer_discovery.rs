@@ -52,6 +52,8 @@ pub(super) struct PeerDiscovery {
     pub(super) is_server: bool,
     /// The rpc addresses of the servers, for requests to them.
     pub(super) servers: watch::Sender<Vec<SocketAddr>>,
+    /// Those of the saved servers.
+    pub(super) saved_servers: watch::Sender<Vec<SocketAddr>>,
     /// Whether the gossip has found that UDP is blocked.
     pub(super) udp_blocked: watch::Receiver<bool>,
     /// The transport over which gossip reaches this agent, for the node's attributes.
@@ -79,9 +81,8 @@ impl PeerDiscovery {
             tracing::warn!(target: "agent", %error, "could not read the saved members");
             Vec::new()
         });
-        let servers = known.iter().filter(|r| r.server.is_some());
-        self.servers
-            .send_replace(servers.map(|r| r.rpc_addr).collect());
+        self.servers.send_replace(servers_in(&known));
+        self.saved_servers.send_replace(servers_in(&known));
         let saved = SavedMembers::new(known);
         tokio::select! {
             biased;
@@ -200,6 +201,7 @@ impl PeerDiscovery {
         if let Err(error) = self.cache.save(&records).await {
             tracing::warn!(target: "agent", %error, "could not save the members");
         }
+        self.saved_servers.send_replace(servers_in(&records));
         saved.send_replace(records);
     }
 
@@ -287,6 +289,12 @@ fn set<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
     });
 }
 
+/// The addresses of the servers among these members.
+fn servers_in(records: &[MemberRecord]) -> Vec<SocketAddr> {
+    let servers = records.iter().filter(|r| r.server.is_some());
+    servers.map(|r| r.rpc_addr).collect()
+}
+
 /// The addresses of live servers; without any, those of failed servers.
 fn servers(members: &Members) -> Vec<SocketAddr> {
     let with = |status: MemberStatus| {
@@ -366,6 +374,7 @@ mod tests {
                 own_id: self.record.id,
                 is_server: self.record.server.is_some(),
                 servers: watch::Sender::default(),
+                saved_servers: watch::Sender::default(),
                 udp_blocked: gossip.udp_blocked(),
                 gossip_transport: watch::Sender::default(),
                 process,

@@ -615,7 +615,7 @@ pub enum ApiError {
     /// A feature of Nomad that does not exist here yet.
     #[error("{0} is not supported yet")]
     Unsupported(String),
-    /// This server stopped because its disk failed; another one may respond.
+    /// This server stopped because its disk failed, or it was removed; another one may respond.
     #[error("{0}")]
     Stopped(String),
 }

@@ -30,7 +30,7 @@ pub enum CallError {
     /// The request was sent, then the connection broke.
     #[error("the connection to {addr} was lost: {reason}")]
     Lost { addr: SocketAddr, reason: String },
-    /// The server stopped because its disk failed; the request may have been carried out.
+    /// The server's disk failed, or it was removed; the request may have been carried out.
     #[error("{reason}")]
     ServerFailed { reason: String },
     /// The other end did not understand the request, or would not, and did nothing.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use super::tls::Certified;
+use super::tls::{Certified, REMOVED, RpcTls};
 use crate::env::tls::{self, ClientConfig};
 use crate::env::{Conn, Env, timeout};
 
@@ -88,12 +88,14 @@ pub(super) async fn serve(
     served.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// Sends a request to the server at `addr`, whose certificate must be for `name`.
+/// Sends a request to the server at `addr`, whose certificate must be for `name`. An agent that is a
+/// `member` already refuses the servers that were removed.
 pub async fn request_join(
     env: &Env,
     addr: SocketAddr,
     name: &str,
     mut config: ClientConfig,
+    member: Option<&RpcTls>,
     request: &JoinRequest,
 ) -> io::Result<JoinResponse> {
     config.alpn_protocols = vec![JOIN_PROTOCOL.to_vec()];
@@ -104,6 +106,11 @@ pub async fn request_join(
     let exchange = async {
         let conn = env.net.connect(addr, CONNECT_TIMEOUT).await?;
         let mut secured = tls::connect(conn, name, Arc::new(config)).await?;
+        if let (Some(member), Some(certificate)) = (member, &secured.certificate)
+            && member.refuses(certificate)
+        {
+            return Err(io::Error::other(REMOVED));
+        }
         write(&mut secured.conn, request).await?;
         read(&mut secured.conn).await
     };

@@ -15,8 +15,9 @@ use tokio::{sync::watch, time::Instant};
 use super::{
     api::{Api, ApiError, Call, CallResponse, Query, QueryResponse},
     call_error::CallError,
-    handshake::ConnKind,
+    handshake::{ConnKind, ConnRefusal},
     pool::Pool,
+    server_list::ServerList,
     wire::{ApiRequest, ApiResponse},
 };
 use crate::env::{Clock, Env};
@@ -37,8 +38,7 @@ const RESPONSE_SLACK: Duration = Duration::from_secs(5);
 pub struct RemoteApi {
     env: Env,
     pool: Pool,
-    /// The rpc addresses of the servers.
-    servers: watch::Receiver<Vec<SocketAddr>>,
+    servers: ServerList,
     /// The server to try first.
     current: watch::Sender<Option<SocketAddr>>,
     /// The last server that [`Api::redirect`] named.
@@ -48,11 +48,11 @@ pub struct RemoteApi {
 }
 
 impl RemoteApi {
-    pub fn new(env: Env, pool: Pool, servers: watch::Receiver<Vec<SocketAddr>>) -> Self {
+    pub fn new(env: Env, pool: Pool, servers: impl Into<ServerList>) -> Self {
         Self {
             env,
             pool,
-            servers,
+            servers: servers.into(),
             current: watch::Sender::default(),
             redirected_to: watch::Sender::default(),
             leaderless: watch::Sender::default(),
@@ -65,27 +65,39 @@ impl RemoteApi {
     }
 
     /// The server to try next: the [current](Self::current) one, or else a random one that has not
-    /// failed.
+    /// failed, if possible a live one.
     fn choose(&self, failed: &BTreeSet<SocketAddr>) -> Option<SocketAddr> {
-        let servers = self.servers.borrow();
+        let (live, saved) = (self.servers.live.borrow(), self.servers.saved.borrow());
         // Gossip may not know the server that this agent was redirected to.
         let redirected_to = *self.redirected_to.borrow();
         if let Some(current) = self.current()
-            && (servers.contains(&current) || redirected_to == Some(current))
+            && (live.contains(&current)
+                || saved.contains(&current)
+                || redirected_to == Some(current))
             && !failed.contains(&current)
         {
             return Some(current);
         }
-        let others = servers.iter().filter(|server| !failed.contains(server));
-        let others: Vec<_> = others.collect();
-        let index = self.env.entropy.range(0..others.len() as u64);
-        others.get(index as usize).map(|server| **server)
+        [&live, &saved].into_iter().find_map(|servers| {
+            let others = servers.iter().filter(|server| !failed.contains(server));
+            let others: Vec<_> = others.collect();
+            let index = self.env.entropy.range(0..others.len() as u64);
+            others.get(index as usize).map(|server| **server)
+        })
+    }
+
+    /// Makes further requests go to another server than this one, if there is any.
+    fn leave(&self, server: SocketAddr) {
+        if self.current().is_none_or(|current| current == server) {
+            let next = self.choose(&BTreeSet::from([server]));
+            self.current.send_replace(next);
+        }
     }
 
     /// Waits until `server` is removed from the list: it failed, and its pending requests can be
     /// sent to another one.
     async fn removed(&self, server: SocketAddr) {
-        let mut servers = self.servers.clone();
+        let mut servers = self.servers.live.clone();
         let listed = servers.borrow().contains(&server);
         if !listed || servers.wait_for(|s| !s.contains(&server)).await.is_err() {
             std::future::pending::<()>().await; // the list will not change any more
@@ -158,17 +170,19 @@ impl RemoteApi {
             };
             match result.and_then(ApiResponse::check_stopped) {
                 Ok(response) => {
-                    let next = if response.has_no_leader() {
+                    if response.has_no_leader() {
                         self.leaderless.send_replace(Some(server));
-                        self.choose(&BTreeSet::from([server])) // others may know one
+                        self.leave(server); // others may know one
+                    } else if response.is_out_of_contact() {
+                        self.leave(server);
                     } else {
-                        Some(server)
-                    };
-                    self.current.send_replace(next);
+                        self.current.send_replace(Some(server));
+                    }
                     return Ok(response);
                 }
                 Err(error) => {
                     failed.insert(server);
+                    self.leave(server);
                     retries.record(error, &*self.env.clock, deadline)?;
                 }
             }
@@ -254,6 +268,13 @@ impl ForwardingApi {
             match result.and_then(ApiResponse::check_stopped) {
                 Ok(response) if response.is_not_leader() => {}
                 Ok(response) => return Ok(Some(response)),
+                // This server was removed from the cluster: waiting would not help.
+                Err(
+                    error @ CallError::Refused {
+                        refusal: ConnRefusal::Certificate(_),
+                        ..
+                    },
+                ) => return Err(ApiError::Stopped(error.to_string())),
                 Err(error) => retries.record(error, &*self.env.clock, deadline)?,
             }
         }
@@ -408,8 +429,8 @@ impl Retries {
 }
 
 impl ApiResponse {
-    /// Converts the response of a server that stopped because its disk failed into an error, so
-    /// that another server is tried.
+    /// Converts the response of a server that has stopped working into an error, so that another
+    /// server is tried.
     fn check_stopped(self) -> Result<Self, CallError> {
         match self {
             Self::Read(Err(ApiError::Stopped(reason)))
@@ -424,6 +445,11 @@ impl ApiResponse {
             self,
             Self::Read(Err(ApiError::NoLeader)) | Self::Call(Err(ApiError::NoLeader))
         )
+    }
+
+    /// Whether the server responded from its own state, and has no contact with a leader.
+    fn is_out_of_contact(&self) -> bool {
+        matches!(self, Self::Read(Ok(response)) if !response.known_leader)
     }
 
     fn is_not_leader(&self) -> bool {

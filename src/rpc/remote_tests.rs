@@ -328,6 +328,27 @@ async fn an_agent_can_be_redirected_to_an_unknown_server() {
     assert_eq!(api.read(Query::now(Read::Nodes)).await.unwrap().index, 2);
 }
 
+/// Its gossip reaches only a server that is cut off.
+#[tokio::test(start_paused = true)]
+async fn an_agent_tries_saved_servers_that_seem_to_have_failed() {
+    let world = SimWorld::new(5);
+    let (one, two) = (server(&world, 1).await, server(&world, 2).await);
+    *one.fake.leader.lock().unwrap() = Some(None);
+    let env = world.env("agent");
+    let pool = Pool::new(
+        env.clone(),
+        ClusterToken::default(),
+        CancellationToken::new(),
+    );
+    let servers = ServerList {
+        live: watch::channel(vec![one.addr]).1,
+        saved: watch::channel(vec![one.addr, two.addr]).1,
+    };
+    let api = RemoteApi::new(env, pool, servers);
+    assert_eq!(api.call(call()).await, Err(ApiError::NoLeader));
+    assert_eq!(api.call(call()).await, Ok(CallResponse::Done { index: 2 }));
+}
+
 #[tokio::test(start_paused = true)]
 async fn without_servers_a_call_returns_no_leader() {
     let world = SimWorld::new(5);

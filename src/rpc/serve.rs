@@ -24,14 +24,14 @@ use tokio_util::sync::CancellationToken;
 use super::{
     ConnLimiter,
     frame::{Frame, FrameKind, FrameReader, PART_MAX, RESPONSE_MAX},
+    frame_io::{
+        AGENT_IDLE_TIMEOUT, ConnError, IDLE_TIMEOUT, count_error, next_frame, write_frames,
+    },
     handshake::{self, ConnKind, ConnRefusal, Connection, HandshakeError, Tokens},
     join::{self, JoinApi, JoinCaller},
-    pool::{
-        AGENT_IDLE_TIMEOUT, ConnError, IDLE_TIMEOUT, IN_FLIGHT_MAX, count_error, next_frame,
-        write_frames,
-    },
+    pooled_conn::IN_FLIGHT_MAX,
     stream::{self, RawStream},
-    tls::{Access, Peer, PeerRole, RpcTls},
+    tls::{Access, MemberCertificate, Peer, PeerRole, RpcTls, removal},
 };
 use crate::env::{Conn, Env, Listener, TaskSet};
 use crate::model::Level;
@@ -222,9 +222,13 @@ pub async fn serve(
 struct Caller {
     peer: SocketAddr,
     role: PeerRole,
-    member: Option<MemberName>,
-    /// The authority of its certificate.
-    issuer: String,
+    member: Option<MemberCertificate>,
+}
+
+impl Caller {
+    fn name(&self) -> Option<MemberName> {
+        self.member.as_ref().map(|member| member.name.clone())
+    }
 }
 
 /// Shared by all connections of an accept loop.
@@ -247,7 +251,7 @@ impl Shared {
             return;
         };
         let stop = self.group.token().child_token();
-        let (member, issuer) = (caller.member.clone(), caller.issuer.clone());
+        let removal = removal(self.services.tls.clone(), caller.member.clone());
         let mut serving = std::pin::pin!(async {
             if conn.kind == ConnKind::Stream {
                 self.stream(conn, caller, &stop).await;
@@ -261,19 +265,11 @@ impl Shared {
         tokio::select! {
             biased;
             () = &mut serving => return,
-            () = self.removal(member, &issuer) => {}
+            () = removal => {}
         }
-        tracing::info!(target: "rpc", %peer, "closing the connection of a removed agent");
+        tracing::info!(target: "rpc", %peer, "closing a connection: its agent was removed, or its authority replaced");
         stop.cancel();
         serving.await;
-    }
-
-    /// Completes when the agent is removed from its cluster.
-    async fn removal(&self, member: Option<MemberName>, issuer: &String) {
-        match self.services.tls.as_ref().zip(member) {
-            Some((tls, member)) => tls.removal(&member, issuer).await,
-            None => std::future::pending().await,
-        }
     }
 
     /// Secures a connection and completes its handshake. `None`: that failed.
@@ -305,7 +301,6 @@ impl Shared {
                     peer: from,
                     role,
                     member: access.member,
-                    issuer: access.issuer,
                 };
                 Some((conn, caller))
             }
@@ -366,7 +361,7 @@ impl Shared {
             peer,
             kind: ConnKind::Stream,
             role: caller.role,
-            member: caller.member,
+            member: caller.name(),
             level: conn.level,
             bytes: opening,
             cancelled: stop.clone(),
@@ -481,7 +476,7 @@ impl Handlers {
             peer: self.caller.peer,
             kind: self.kind,
             role: self.caller.role,
-            member: self.caller.member.clone(),
+            member: self.caller.name(),
             level: self.level,
             bytes: frame.payload,
             cancelled,

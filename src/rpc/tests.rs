@@ -219,7 +219,7 @@ async fn a_broken_link_is_detected_and_reconnected_after_it_heals() {
         .call_bytes(server_addr(), ConnKind::Api, request, long)
         .await;
     assert!(matches!(result, Err(CallError::Lost { .. })), "{result:?}");
-    assert!(rig.server.clock.now() - start <= pool::IDLE_TIMEOUT + SECOND);
+    assert!(rig.server.clock.now() - start <= frame_io::IDLE_TIMEOUT + SECOND);
     rig.world.network().heal_all();
     rig.call(b"back").await.unwrap();
 }
@@ -248,11 +248,11 @@ async fn a_large_frame_on_a_slow_link_does_not_time_out() {
             far.write_all(part).await.unwrap();
         }
     };
-    let next = pool::next_frame(&env, &mut reader, pool::AGENT_IDLE_TIMEOUT);
+    let next = frame_io::next_frame(&env, &mut reader, frame_io::AGENT_IDLE_TIMEOUT);
     let (next, ()) = tokio::join!(next, slowly);
     assert_eq!(next.unwrap(), Some(frame));
-    let silence = pool::next_frame(&env, &mut reader, pool::AGENT_IDLE_TIMEOUT).await;
-    assert!(matches!(silence, Err(pool::ConnError::IdleTimeout(_))));
+    let silence = frame_io::next_frame(&env, &mut reader, frame_io::AGENT_IDLE_TIMEOUT).await;
+    assert!(matches!(silence, Err(frame_io::ConnError::IdleTimeout(_))));
 }
 
 #[tokio::test(start_paused = true)]

@@ -28,7 +28,7 @@ use crate::model::member_name::{MemberName, RemovedAgents};
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Why an agent is refused whose certificate is valid.
-const REMOVED: &str = "the agent was removed from the cluster";
+pub(super) const REMOVED: &str = "the agent was removed from the cluster";
 
 /// What TLS between agents needs.
 pub struct RpcTlsConfig {
@@ -77,10 +77,16 @@ pub(super) struct Access {
     role: Result<PeerRole, ConnRefusal>,
     /// Whether it is a server of another region. It has no role in this one.
     is_of_other_region: bool,
-    /// Its name in a secure cluster.
-    pub(super) member: Option<MemberName>,
-    /// The authority of its certificate.
-    pub(super) issuer: String,
+    /// Set in secure clusters.
+    pub(super) member: Option<MemberCertificate>,
+}
+
+/// The verified certificate of an agent of a secure cluster.
+#[derive(Clone)]
+pub(super) struct MemberCertificate {
+    pub(super) name: MemberName,
+    /// It is valid while one of these authorities is trusted.
+    authorities: Vec<String>,
 }
 
 /// What the certificate of an agent says.
@@ -94,7 +100,7 @@ impl Access {
     /// What the agent's certificate says; an error if it has none, or is refused.
     pub(super) fn certified(self) -> Result<Certified, String> {
         let role = self.role.map_err(|refusal| refusal.to_string())?;
-        let member = self.member;
+        let member = self.member.map(|member| member.name);
         Ok(Certified { role, member })
     }
 
@@ -103,7 +109,6 @@ impl Access {
         role: Ok(PeerRole::Server),
         is_of_other_region: false,
         member: None,
-        issuer: String::new(),
     };
 
     /// The role of the agent, if it may open a connection of this kind.
@@ -154,30 +159,11 @@ impl RpcTls {
     /// Whether this is the certificate of an agent that was removed.
     pub fn refuses(&self, certificate: &CertificateDer<'_>) -> bool {
         let member = self.config.borrow().member(certificate);
-        member.is_some_and(|member| self.removed.borrow().includes(&member))
+        self.is_removed(member.as_ref())
     }
 
-    /// Completes when the agent is removed, or the authority of its certificate is not trusted any more.
-    pub(super) async fn removal(&self, member: &MemberName, issuer: &String) {
-        let (mut removed, mut config) = (self.removed.subscribe(), self.config.subscribe());
-        let removal = async {
-            let found = removed.wait_for(|removed| removed.includes(member)).await;
-            found.is_ok()
-        };
-        let distrust = async {
-            let found = config
-                .wait_for(|config| !config.issuers.contains(issuer))
-                .await;
-            found.is_ok()
-        };
-        let is_over = tokio::select! {
-            biased;
-            found = removal => found,
-            found = distrust => found,
-        };
-        if !is_over {
-            std::future::pending::<()>().await;
-        }
+    fn is_removed(&self, member: Option<&MemberCertificate>) -> bool {
+        member.is_some_and(|member| self.removed.borrow().includes(&member.name))
     }
 
     /// Changes the configuration of new connections. Open ones stay as they are while the authority of
@@ -198,8 +184,7 @@ impl RpcTls {
         let accepting = config.accept(&*env.clock, conn, allows_plain);
         match timeout(&*env.clock, HANDSHAKE_TIMEOUT, accepting).await {
             Ok(Ok(mut peer)) => {
-                let member = peer.access.member.as_ref();
-                if member.is_some_and(|member| self.removed.borrow().includes(member)) {
+                if self.is_removed(peer.access.member.as_ref()) {
                     self.failed(env, from, REMOVED);
                     peer.access.role = Err(ConnRefusal::Certificate(REMOVED.to_owned()));
                 }
@@ -218,25 +203,26 @@ impl RpcTls {
         }
     }
 
-    /// Secures a connection to the agent at `to`.
+    /// Secures a connection to the agent at `to`. In a secure cluster, also returns who that is.
     pub(super) async fn connect(
         &self,
         env: &Env,
         conn: Conn,
         kind: ConnKind,
         to: SocketAddr,
-    ) -> Result<Conn, ConnectError> {
+    ) -> Result<(Conn, Option<MemberCertificate>), ConnectError> {
         let config = self.config.borrow().clone();
         let connecting = async {
             let (conn, certificate) = config.connect(conn, kind).await?;
-            match certificate.filter(|certificate| self.refuses(certificate)) {
-                Some(_) => Err(io::Error::other(REMOVED)),
-                None => Ok(conn),
+            let member = certificate.and_then(|certificate| config.member(&certificate));
+            if self.is_removed(member.as_ref()) {
+                return Err(io::Error::other(REMOVED));
             }
+            Ok((conn, member))
         };
         let connected = timeout(&*env.clock, HANDSHAKE_TIMEOUT, connecting).await;
         let reason = match connected {
-            Ok(Ok(conn)) => return Ok(conn),
+            Ok(Ok(secured)) => return Ok(secured),
             Ok(Err(error))
                 if self.allows_plain(&config) && tls::Cause::of(&error) == tls::Cause::NotTls =>
             {
@@ -273,6 +259,25 @@ impl RpcTls {
     }
 }
 
+/// Completes when `member` is removed from its secure cluster, or the authority of its certificate is not
+/// trusted any more. In other clusters it never does.
+pub(super) async fn removal(tls: Option<RpcTls>, member: Option<MemberCertificate>) {
+    let Some((tls, member)) = tls.zip(member) else {
+        return std::future::pending().await;
+    };
+    let (mut removed, mut config) = (tls.removed.subscribe(), tls.config.subscribe());
+    let is_trusted = |config: &RpcTlsConfig| {
+        let mut authorities = member.authorities.iter();
+        authorities.any(|authority| config.issuers.contains(authority))
+    };
+    // Neither fails: `tls` has the senders.
+    tokio::select! {
+        biased;
+        _ = removed.wait_for(|removed| removed.includes(&member.name)) => {}
+        _ = config.wait_for(|config| !is_trusted(config)) => {}
+    }
+}
+
 impl RpcTlsConfig {
     async fn accept(&self, clock: &dyn Clock, conn: Conn, allows_plain: bool) -> io::Result<Peer> {
         let (is_tls, conn) = tls::is_hello(conn).await?;
@@ -289,7 +294,6 @@ impl RpcTlsConfig {
                     role,
                     is_of_other_region: false,
                     member: None,
-                    issuer: String::new(),
                 },
                 joins: false,
             });
@@ -298,17 +302,12 @@ impl RpcTlsConfig {
         let certificate = secured.certificate.as_ref();
         let role = self.role(certificate).map_err(ConnRefusal::Certificate);
         let member = certificate.and_then(|certificate| self.member(certificate));
-        let read = certificate.and_then(|der| tls::Certificate::read(der).ok());
-        let issuer = read
-            .map(|certificate| certificate.issuer)
-            .unwrap_or_default();
         Ok(Peer {
             conn: secured.conn,
             access: Access {
                 is_of_other_region: role.is_err() && is_of_any_server(certificate),
                 role,
                 member,
-                issuer,
             },
             joins: secured.protocol.as_deref() == Some(join::JOIN_PROTOCOL),
         })
@@ -342,12 +341,19 @@ impl RpcTlsConfig {
         Ok((secured.conn, secured.certificate))
     }
 
-    /// The name of an agent of a secure cluster.
-    fn member(&self, certificate: &CertificateDer<'_>) -> Option<MemberName> {
+    /// Reads a certificate that was verified. `None`: it is not of a secure cluster.
+    fn member(&self, certificate: &CertificateDer<'_>) -> Option<MemberCertificate> {
         let region = self.region.as_ref()?;
         let certificate = tls::Certificate::read(certificate).ok()?;
         let mut names = certificate.names.iter();
-        names.find_map(|name| MemberName::from_host(name, region))
+        let name = names.find_map(|name| MemberName::from_host(name, region))?;
+        let mut authorities = Vec::new();
+        if !self.issuers.contains(&certificate.issuer) {
+            // This agent has not heard of the new authority yet, which an older one has cross-signed.
+            authorities.clone_from(&self.issuers);
+        }
+        authorities.push(certificate.issuer);
+        Some(MemberCertificate { name, authorities })
     }
 
     /// The role in a certificate that was verified.

@@ -10,7 +10,10 @@ use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use super::handshake::{ClusterToken, ConnKind};
-use super::{Pool, Reject, Request, RpcTls, RpcTlsConfig, Service, Services, serve};
+use super::{
+    JoinRequest, Pool, Reject, Request, RpcTls, RpcTlsConfig, Service, Services, request_join,
+    serve,
+};
 use crate::env::sim::SimWorld;
 use crate::env::spawn;
 use crate::env::tls::testing::TestAuthority;
@@ -27,15 +30,18 @@ impl Service for Roles {
 
 /// TLS with a certificate for `name`.
 fn config(authority: &TestAuthority, name: &str) -> RpcTlsConfig {
-    let identity = authority.identity(name);
+    config_with(authority, &authority.identity(name))
+}
+
+fn config_with(authority: &TestAuthority, identity: &tls::Identity) -> RpcTlsConfig {
     let server = tls::server(
-        &identity,
+        identity,
         tls::Clients::Verified(authority.roots()),
         &Protocol::default(),
     );
     RpcTlsConfig {
         server: Arc::new(server.unwrap()),
-        client: Arc::new(tls::agent_client(&identity, authority.roots()).unwrap()),
+        client: Arc::new(tls::agent_client(identity, authority.roots()).unwrap()),
         region: Some("global".to_owned()),
         allows_plain: false,
         issuers: Vec::new(),
@@ -190,4 +196,45 @@ async fn agents_with_and_without_tls_work_together_during_an_upgrade() {
     ] {
         assert_eq!(call(ours, theirs, ConnKind::Raft).await, "Server");
     }
+}
+
+/// It has the key of the old authority, and could answer a renewal with an authority of its own.
+#[tokio::test(start_paused = true)]
+async fn an_agent_no_longer_talks_to_a_removed_server() {
+    let (authority, world) = (TestAuthority::new(), SimWorld::new(5));
+    let (server, client) = (world.env("server"), world.env("client"));
+    let addr: SocketAddr = "10.0.0.1:4647".parse().unwrap();
+    let identity = authority.identity_for(&[SERVER, "gone.member.global.nomad"]);
+    let services = Services::new()
+        .with(ConnKind::Api, Arc::new(Roles))
+        .with_tls(Some(RpcTls::new(config_with(&authority, &identity))));
+    let listener = server.net.listen(addr).await.unwrap();
+    let (token, stop) = (ClusterToken::default(), CancellationToken::new());
+    let serving = serve(server, listener, services, token.clone(), stop.clone());
+    let _serving = spawn("serve", stop.clone(), serving);
+    let issuer = tls::Certificate::read(identity.certificate())
+        .unwrap()
+        .issuer;
+    let ours = RpcTls::new(RpcTlsConfig {
+        issuers: vec![issuer],
+        ..config(&authority, CLIENT)
+    });
+    let pool = Pool::with_tls(client.clone(), token, Some(ours.clone()), stop);
+    let limit = Duration::from_secs(20);
+    let call = || pool.call_bytes(addr, ConnKind::Api, Bytes::new(), limit);
+    call().await.unwrap();
+
+    let remove = async { ours.set_removed(["gone".to_owned()].into_iter().collect()) };
+    let closing = async { tokio::join!(pool.wait_closed(addr, ConnKind::Api), remove) };
+    let closed = crate::env::timeout(&*client.clock, limit, closing).await;
+    assert!(closed.is_ok(), "the connection stays open");
+    let reason = "the agent was removed from the cluster";
+    let refused = call().await.unwrap_err().to_string();
+    assert!(refused.contains(reason), "{refused}");
+
+    let (csr, name) = (String::new(), "client".to_owned());
+    let request = JoinRequest::Renew { csr, name };
+    let config = tls::verifying(authority.roots(), Some(&authority.identity(CLIENT)));
+    let renewed = request_join(&client, addr, SERVER, config, Some(&ours), &request).await;
+    assert_eq!(renewed.err().unwrap().to_string(), reason);
 }

@@ -16,6 +16,7 @@
 mod access;
 mod identity;
 pub mod leader;
+mod leader_contact;
 mod node_evals;
 mod node_prober;
 pub mod ops;
@@ -31,7 +32,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::consensus::{Consensus, ProposeError};
@@ -98,6 +99,8 @@ pub(crate) struct Ctx {
     pub workers: watch::Sender<(WorkerConfig, Timestamp)>,
     /// Cancelled when a leader task panicked.
     pub task_panicked: CancellationToken,
+    /// Notified again and again while this server has no contact with a leader.
+    pub out_of_contact: Notify,
     pub job_lists: ops::JobListCache,
     pub acl: AclConfig,
     pub identities: IdentityConfig,
@@ -128,6 +131,7 @@ impl Server {
                 cluster,
                 leader_tasks: watch::Sender::new(None),
                 task_panicked: CancellationToken::new(),
+                out_of_contact: Notify::new(),
                 job_lists: ops::JobListCache::default(),
                 acl,
                 identities,
@@ -174,6 +178,11 @@ impl Server {
     pub async fn run(self, token: CancellationToken) {
         let always = TaskSet::new(token.child_token());
         leader::spawn(&always, "root keys", secrets::sync_keys(self.ctx.clone()));
+        leader::spawn(
+            &always,
+            "leader contact",
+            leader_contact::watch(self.ctx.clone()),
+        );
         let mut leadership = self.ctx.raft.leadership();
         while !token.is_cancelled() {
             let now = leadership.borrow_and_update().clone();

@@ -133,3 +133,99 @@ fn an_open_cluster_becomes_a_secure_one() {
         cluster.wait_until_ready().await;
     });
 }
+
+/// A seed whose cluster is secure, with certificates that are not renewed during a run.
+fn long_lived_seed() -> u64 {
+    let long = |security| matches!(security, Security::Secure { ttl } if ttl >= 120);
+    (0..).find(|seed| long(Security::of(*seed))).unwrap()
+}
+
+/// Sends a request to `s1`, which no scenario removes. `None`: it failed.
+async fn ask(cluster: &Cluster, method: Method, path: &str) -> Option<serde_json::Value> {
+    let request = (method, path, serde_json::Value::Null);
+    let (agent, limit) = (cluster.machine("s1").http(), Duration::from_secs(10));
+    let response = send_request(&cluster.env, agent, request, limit).await;
+    let response = response.ok().filter(|response| response.status == 200);
+    response.map(|response| response.body)
+}
+
+/// The only authority and the only gossip key, if exactly so many agents gossip and all have the key.
+async fn secrets(cluster: &Cluster, agents: u64) -> Option<[String; 2]> {
+    let authorities = ask(cluster, Method::GET, "/v1/operator/tls/authorities").await?;
+    let [authority] = authorities.as_array()?.as_slice() else {
+        return None;
+    };
+    let keyring = ask(cluster, Method::GET, "/v1/agent/keyring/list").await?;
+    let keys = keyring["Keys"].as_object()?;
+    let (key, count) = keys.iter().next().filter(|_| keys.len() == 1)?;
+    let complete = *count == agents && keyring["NumNodes"] == agents;
+    complete.then(|| [authority["ID"].to_string(), key.clone()])
+}
+
+/// Waits until all of so many agents have [`secrets`] that differ from the `old` ones.
+async fn new_secrets(cluster: &Cluster, agents: u64, old: &[String]) -> [String; 2] {
+    for _ in 0..90 {
+        cluster.env.clock.sleep(Duration::from_secs(1)).await;
+        let found = secrets(cluster, agents).await;
+        if let Some(new) = found.filter(|new| new.iter().all(|secret| !old.contains(secret))) {
+            return new;
+        }
+    }
+    panic!("{agents} agents do not agree on new secrets");
+}
+
+/// The removed server keeps running. Clients that waited there for changes or for a certificate would get
+/// the new gossip key too late.
+#[test]
+fn clients_leave_a_removed_server() {
+    let run = sim(long_lived_seed(), (3, 6), async |cluster: &mut Cluster| {
+        let old = new_secrets(cluster, 9, &[]).await;
+        let removed = ask(cluster, Method::PUT, "/v1/operator/server/s3/remove").await;
+        removed.unwrap();
+        new_secrets(cluster, 8, &old).await;
+        cluster.kill("s3").await;
+    });
+    // Only the removed server loses sight of others.
+    for name in ["s1", "s2", "c1", "c2", "c3", "c4", "c5", "c6"] {
+        let failure = format!("member failed name={name} ");
+        let reports = run.events.iter().filter(|line| line.contains(&failure));
+        assert!(reports.count() <= 1, "{name} seemed to have failed");
+    }
+}
+
+/// Only the removed server still understands its gossip, and at first it reaches no other one.
+#[test]
+fn a_client_that_was_off_while_a_server_was_removed_finds_the_others() {
+    sim(long_lived_seed(), (3, 1), async |cluster: &mut Cluster| {
+        let old = new_secrets(cluster, 4, &[]).await;
+        cluster.machine_mut("c1").stop().await;
+        let removed = ask(cluster, Method::PUT, "/v1/operator/server/s3/remove").await;
+        removed.unwrap();
+        cluster.env.clock.sleep(Duration::from_secs(60)).await;
+        cluster.cut("c1", "s1");
+        cluster.cut("c1", "s2");
+        cluster.start("c1").await;
+        cluster.env.clock.sleep(Duration::from_secs(20)).await;
+        cluster.heal();
+        new_secrets(cluster, 3, &old).await;
+        node_is(cluster, "c1", NodeStatus::Ready).await;
+        cluster.kill("s3").await;
+    });
+}
+
+/// The leader's certificate is of an authority that it can learn of only from the leader.
+#[test]
+fn a_server_that_was_off_while_the_secrets_were_replaced_catches_up() {
+    sim(long_lived_seed(), (3, 1), async |cluster: &mut Cluster| {
+        let old = new_secrets(cluster, 4, &[]).await;
+        cluster.kill("s3").await;
+        for path in ["/v1/operator/tls/rotate", "/v1/agent/keyring/rotate"] {
+            let ordered = cluster.call(Method::PUT, path, serde_json::Value::Null);
+            ordered.await.unwrap();
+        }
+        cluster.env.clock.sleep(Duration::from_secs(30)).await;
+        cluster.start("s3").await;
+        new_secrets(cluster, 4, &old).await;
+        cluster.wait_until_ready().await;
+    });
+}

@@ -1,7 +1,5 @@
 //! Starts the discovery of other agents and regions.
 
-use std::net::SocketAddr;
-
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -14,6 +12,7 @@ use crate::federation::{self, Federation};
 use crate::gossip::Gossip;
 use crate::model::MemberRecord;
 use crate::model::node::GossipTransport;
+use crate::rpc::ServerList;
 
 /// The discovery of other agents, and what it provides to other subsystems.
 pub(super) struct Peers {
@@ -21,8 +20,7 @@ pub(super) struct Peers {
     pub(super) cache: MemberCache,
     pub(super) joiner: Joiner,
     pub(super) federation: Federation,
-    /// The rpc addresses of the servers.
-    pub(super) servers: watch::Receiver<Vec<SocketAddr>>,
+    pub(super) servers: ServerList,
     pub(super) gossip_transport: watch::Receiver<GossipTransport>,
     /// Cancelled after one attempt to join each address.
     pub(super) join_attempted: CancellationToken,
@@ -36,6 +34,7 @@ impl Builder {
     ) -> Result<Peers, BuildError> {
         let (env, pool) = (self.env.clone(), self.pool.clone());
         let (servers, servers_seen) = watch::channel(Vec::new());
+        let (saved_servers, saved_servers_seen) = watch::channel(Vec::new());
         let saved = federation::load_saved(&*self.store).await?;
         let peers = (gossip.members(), servers_seen.clone());
         let federation = Federation::new(env.clone(), pool.clone(), record.clone(), peers, saved);
@@ -52,6 +51,7 @@ impl Builder {
             own_id: record.id,
             is_server: record.server.is_some(),
             servers,
+            saved_servers,
             udp_blocked: gossip.udp_blocked(),
             gossip_transport,
             process: self.process.clone(),
@@ -70,7 +70,10 @@ impl Builder {
             discovery: Subsystem::start("discovery", token, &self.process, run),
             cache,
             joiner,
-            servers: servers_seen,
+            servers: ServerList {
+                live: servers_seen,
+                saved: saved_servers_seen,
+            },
             gossip_transport: gossip_transport_seen,
             join_attempted,
         })

@@ -117,6 +117,7 @@ async fn ask(
     request: &JoinRequest,
 ) -> Result<JoinResponse, String> {
     let name = PeerRole::Server.name(&config.region);
-    let response = request_join(env, addr, &name, tls::joining(token.authority), request).await;
+    let config = tls::joining(token.authority);
+    let response = request_join(env, addr, &name, config, None, request).await;
     response.map_err(|error| tls::explain(&error))
 }

@@ -1,6 +1,5 @@
 //! Renews the agent's certificate at two thirds of its life.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +21,7 @@ use crate::env::tls;
 use crate::gossip::Key;
 use crate::model::error_chain;
 use crate::model::member_name::MemberName;
-use crate::rpc::{Api, JoinRequest, JoinResponse, Membership, PeerRole, request_join};
+use crate::rpc::{Api, JoinRequest, JoinResponse, Membership, PeerRole, ServerList, request_join};
 
 /// How often the clock is compared with a certificate during its life: the machine may have slept, and an
 /// attempt to renew it may have failed.
@@ -39,7 +38,7 @@ pub(in crate::agent) struct Renewal {
     pub(in crate::agent) issuer: Option<Arc<Issuer>>,
     /// Set on servers.
     pub(in crate::agent) leadership: Option<watch::Receiver<Leadership>>,
-    pub(in crate::agent) servers: watch::Receiver<Vec<SocketAddr>>,
+    pub(in crate::agent) servers: ServerList,
     pub(in crate::agent) api: Arc<dyn Api>,
     pub(in crate::agent) keys: AgentKeys,
     pub(in crate::agent) data_dir: PathBuf,
@@ -162,11 +161,11 @@ impl Renewal {
             csr,
             name: self.config.name.clone(),
         };
-        let servers = self.servers.borrow().clone();
+        let member = self.tls.rpc.as_ref();
         let mut failures = Vec::new();
-        for addr in servers {
+        for addr in self.servers.all() {
             let config = tls::verifying(roots.clone(), Some(&identity));
-            match request_join(&self.env, addr, &name, config, &request).await {
+            match request_join(&self.env, addr, &name, config, member, &request).await {
                 Ok(JoinResponse::Issued(member)) => return Ok(*member),
                 Ok(JoinResponse::Refused(reason)) => return Err(SecureError::Refused(reason)),
                 Ok(JoinResponse::Later(reason)) => failures.push(format!("{addr}: {reason}")),

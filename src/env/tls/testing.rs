@@ -40,6 +40,17 @@ impl TestAuthority {
         Identity::read(&certificate, &key).unwrap()
     }
 
+    /// A certificate for several names, which is valid by simulated clocks, too.
+    pub(crate) fn identity_for(&self, names: &[&str]) -> Identity {
+        let names = Names {
+            dns: names.iter().map(|name| (*name).to_owned()).collect(),
+            ..Names::default()
+        };
+        let always = Lifetime::days("2000-01-01T00:00Z".parse().unwrap(), 100 * 365);
+        let made = self.authority.issue(&names, true, always).unwrap();
+        Identity::from_pem(&made.certificate, &made.key).unwrap()
+    }
+
     /// The file of the authority's certificate.
     pub(crate) fn file(&self) -> PathBuf {
         self.dir.path().join("ca.pem")

@@ -29,18 +29,16 @@ use crate::server::identity::load_key;
 use crate::server::leader::heartbeat::OpenPoll;
 use crate::server::leader::multiregion;
 use crate::server::leader::replication::replicated;
+use crate::server::leader_contact::LEADER_CONTACT_MAX;
 use crate::state::tables::variable::StoredVariable;
 use crate::state::{Key, Snapshot, Table};
-
-/// A leader that has not been heard from for this long no longer counts as known.
-const LEADER_CONTACT_MAX: Duration = Duration::from_secs(2);
 
 /// How long a stale read waits for this server to reach the index that the caller has seen
 /// elsewhere.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
 /// Handles a query. A blocking query first waits for a change after its index, or until its wait
-/// time has passed.
+/// time has passed. A stale one does not wait long while this server has no contact with a leader.
 ///
 /// A stale response may be old, but not older than what the caller has seen: if this server does
 /// not catch up in a moment, the leader responds.
@@ -79,8 +77,12 @@ pub(super) async fn read(ctx: &Arc<Ctx>, query: Query) -> Result<QueryResponse, 
         if let Some(watcher) = watcher.as_ref().filter(|_| !ready && unchanged.is_none()) {
             // It would keep everything in memory that changes meanwhile.
             drop(view);
-            let changed = timeout_at(clock, deadline, watcher.changed()).await;
-            unchanged = changed.is_err().then_some(index);
+            let changed = tokio::select! {
+                biased;
+                changed = timeout_at(clock, deadline, watcher.changed()) => changed.is_ok(),
+                () = ctx.out_of_contact.notified(), if may_be_stale => false,
+            };
+            unchanged = (!changed).then_some(index);
             continue;
         }
         let index = unchanged.unwrap_or(index);
