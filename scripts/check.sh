@@ -1,23 +1,36 @@
 #!/usr/bin/env bash
 # Checks formatting, lints and the tests of the library. Needs no root and installs nothing.
 # With --all also every other test, simulated clusters and the README's tour: that needs what
-# .ci/run installs (Docker, Chromium, Go, python-nomad).
+# .ci/run installs (Docker, Chromium, Go, python-nomad). --build only compiles and lints for --all.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# Lints use the profile of the tests, so that macros and build scripts are compiled once.
-case "${1-}" in
-  '') all= profile=dev ;;
-  --all) all=1 profile=sim ;;
-  *) echo "usage: scripts/check.sh [--all]" >&2; exit 2 ;;
+mode=${1-}
+case "$mode" in
+  '' | --build | --all) ;;
+  *) echo "usage: scripts/check.sh [--all | --build]" >&2; exit 2 ;;
 esac
 
-# Runs all tests. Those that fail run once more, alone: on a busy machine, a test of real processes
+# `cargo test` for all packages. Clippy is the compiler, so that the code is checked only once.
+cargo_test() {
+  CLIPPY_ARGS=-Dwarnings cargo --config 'build.rustc-workspace-wrapper="clippy-driver"' \
+    test --workspace --profile sim --features bugs "$@"
+}
+
+# Prints the flags that select the integration tests in a directory.
+tests_in() {
+  local file
+  for file in "$1"/*.rs "$1"/*/main.rs; do
+    [ ! -f "$file" ] || echo "--test=$(basename "${file%/main.rs}" .rs)"
+  done
+}
+
+# Runs tests. Those that fail run once more, alone: on a busy machine, a test of real processes
 # may be too slow. One that passes then is reported, because its next failure may be a real one.
 run_tests() {
   local log program name failed=
   log=$(mktemp)
-  if ! cargo test --no-fail-fast "$@" 2>&1 | tee "$log"; then
+  if ! cargo_test --no-fail-fast "$@" 2>&1 | tee "$log"; then
     # Each program that failed has told which tests did, or it did not compile or crashed.
     grep -qE "^error: $(grep -c '^test result: FAILED' "$log") targets? failed:$" "$log" || return 1
     # Lines of `program test`.
@@ -37,10 +50,9 @@ step() { printf '\n== %s (%ss)\n' "$1" "$SECONDS"; }
 step 'format'
 cargo fmt --all --check
 
-step 'lints'
-cargo clippy --profile "$profile" --workspace --all-targets --quiet -- -D warnings
-
-if [ -z "$all" ]; then
+if [ -z "$mode" ]; then
+  step 'lints'
+  cargo clippy --workspace --all-targets --quiet -- -D warnings
   step 'tests'
   cargo test --quiet --lib --test layering --test http_dto
   step 'done'
@@ -49,14 +61,25 @@ fi
 
 # This builds the programs, too, which all further steps run. `cargo run` would build them again,
 # without the features that only the tests need.
-step 'tests'
-# Most of the time goes to tests that wait for processes.
-RUST_TEST_THREADS=$(($(nproc) * 2)) run_tests --workspace --profile "$profile" --features bugs
+step 'build and lints'
+cargo_test --all-targets --no-run --quiet
+[ "$mode" = --all ] || exit 0
 
-# Beside the next steps, which wait most of the time.
-nice -n 19 target/sim/tumen-sim --from 1000 --seeds 20 &
-simulator=$!
-trap 'kill "$simulator" 2>/dev/null || true' EXIT
+# Simulations use the processor time that the other steps leave, which mostly wait for processes.
+# In a process group of their own, they can be stopped together.
+simulations_log=$(mktemp)
+set -m
+(
+  renice -n 19 "$BASHPID" >/dev/null
+  cargo_test --no-fail-fast $(tests_in sim/tests)
+  target/sim/tumen-sim --from 1000 --seeds 20
+) </dev/null >"$simulations_log" 2>&1 &
+simulations=$!
+set +m
+trap 'kill -- "-$simulations" 2>/dev/null || true; rm -f "$simulations_log"' EXIT
+
+step 'tests'
+RUST_TEST_THREADS=$(($(nproc) * 2)) run_tests --lib --bins $(tests_in tests)
 
 step 'overloaded clients'
 target/sim/tumen testnet run testnet/scenarios/overload.hcl
@@ -68,7 +91,9 @@ step 'one server and three clients'
 tests/cluster.sh target/sim/tumen
 
 step 'simulated clusters'
-wait "$simulator"
-trap - EXIT
+status=0
+wait "$simulations" || status=$?
+cat "$simulations_log"
+[ "$status" = 0 ] || exit "$status"
 
 step 'done'
