@@ -232,8 +232,9 @@ fn kill_while_starting(nets: &Testnets) -> bool {
         .contains("\"starting\"")
 }
 
-/// How long the demo may print nothing.
-const LINE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the demo may print nothing. Beside other testnets, Docker may take more than a minute to import
+/// an unoptimised program.
+const LINE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A running demo and its output.
 struct Demo {
