@@ -1,57 +1,60 @@
 //! Tumen: a cluster scheduler in one binary, compatible with HashiCorp Nomad.
 //!
-//! The layers. Each imports only layers above it in this list (`tests/layering.rs` defines which):
-//!
-//! - [`model`]: domain types and their validation. No clock, no I/O.
-//! - [`env`]: abstractions of clock, randomness, network, disk, tasks and metrics.
-//! - [`gotemplate`]: Go's template language.
-//! - [`auth`]: the language of access policies, and decisions by them.
-//! - [`jobspec`]: parses HCL2 job files to drafts with source positions.
-//! - [`state`]: the replicated state: commands, `apply`, snapshots, watches.
-//! - [`scheduler`]: computes a plan from a cluster view and an evaluation. No I/O.
-//! - [`rpc`]: frames, connections and the traits through which layers call each other.
-//! - [`gossip`]: cluster membership and failure detection (SWIM).
-//! - [`federation`]: finds and reaches the servers of other regions.
-//! - [`consensus`]: the replicated log (Raft).
-//! - [`server`]: the leader tasks and the operations of the API.
-//! - [`client`]: runs allocations on this node.
-//! - [`http`]: Nomad's `/v1` API.
-//! - [`ui`]: the server-rendered web UI.
-//! - [`agent`]: configuration, startup and shutdown.
-//! - [`testnet`]: local clusters of real processes, and the demo.
-//! - [`cli`]: the commands.
+//! The code is in a crate for each folder of `src/`; `docs/internals/architecture.md` is their map.
+//! This crate is their public interface, whose paths stay when code moves between or within them.
 
-#![cfg_attr(
-    test,
-    allow(
-        clippy::unwrap_used,
-        clippy::disallowed_methods,
-        reason = "a test that panics fails, and some tests use the real clock and network"
-    )
-)]
+pub use tumen_auth as auth;
+pub use tumen_consensus as consensus;
+pub use tumen_federation as federation;
+pub use tumen_gossip as gossip;
+pub use tumen_gotemplate as gotemplate;
+pub use tumen_jobspec as jobspec;
+pub use tumen_proxy as proxy;
+pub use tumen_rpc as rpc;
+pub use tumen_scheduler as scheduler;
+pub use tumen_server as server;
+pub use tumen_state as state;
+pub use tumen_testnet as testnet;
+pub use tumen_ui as ui;
 
-pub mod agent;
-pub mod auth;
-pub mod cli;
-pub mod client;
-pub mod consensus;
-pub mod env;
-pub mod federation;
-pub mod gossip;
-pub mod gotemplate;
-pub mod http;
-pub mod jobspec;
-pub mod model;
-pub mod proxy;
-#[cfg(test)]
-mod reference_page;
-#[cfg(test)]
-mod released_types;
-pub mod rpc;
-pub mod scheduler;
-pub mod server;
-pub mod state;
-pub mod testnet;
-#[cfg(test)]
-mod type_tracer;
-pub mod ui;
+/// Domain types, and the admission of jobs. No clock, no I/O.
+pub mod model {
+    pub use tumen_admission::{canonicalize, draft, validate};
+    pub use tumen_model::*;
+}
+
+/// Clock, randomness, network, files, tasks and telemetry.
+pub mod env {
+    pub use tumen_env::*;
+}
+
+/// Runs allocations on a node.
+pub mod client {
+    pub use tumen_client::*;
+    pub use tumen_drivers::task_env::TaskPaths;
+    pub use tumen_drivers::{self as driver, logs, network};
+    pub use tumen_template as template;
+}
+
+/// Nomad's `/v1` API.
+pub mod http {
+    pub use tumen_dto::{self as dto, explain};
+    pub use tumen_http::*;
+}
+
+/// Configuration, startup and shutdown.
+pub mod agent {
+    pub use tumen_agent::*;
+
+    /// The commit that this program was built from; `unknown` if it was built outside of Git.
+    pub const REVISION: &str = env!("TUMEN_REVISION");
+}
+
+/// The commands.
+pub mod cli {
+    /// Runs the program with its arguments, without the program's own name.
+    pub fn run(args: Vec<std::ffi::OsString>) -> std::process::ExitCode {
+        tumen_agent::revision::set(crate::agent::REVISION);
+        tumen_cli::run(args)
+    }
+}

@@ -10,14 +10,15 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use hyper::Method;
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tumen::consensus::{self, Consensus, ServerId};
-use tumen::env::sim::{SimEntropy, SimNetwork, SimWorld};
-use tumen::env::{Entropy, Env, timeout};
-use tumen::model::{
+use tumen_consensus as consensus;
+use tumen_consensus::{Consensus, ServerId};
+use tumen_env::sim::{SimEntropy, SimNetwork, SimWorld};
+use tumen_env::{Entropy, Env, timeout};
+use tumen_model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, Deployment, DeploymentStatus, JobKey,
     Level, NodeStatus,
 };
-use tumen::state::Snapshot;
+use tumen_state::Snapshot;
 
 use crate::fault::LEADER;
 use crate::http::{Response, send_request};

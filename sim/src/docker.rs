@@ -13,10 +13,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tumen::client::driver::docker::{DockerDriver, DockerOptions};
-use tumen::client::driver::{Driver, DriverState, LogTarget, NodeFacts, TaskHandle};
-use tumen::env::Clock;
-use tumen::model::{AllocId, NodeId};
+use tumen_drivers::docker::{DockerDriver, DockerOptions};
+use tumen_drivers::{Driver, DriverState, LogTarget, NodeFacts, TaskHandle};
+use tumen_env::Clock;
+use tumen_model::{AllocId, NodeId};
 
 /// Timeout of all driver calls together.
 const LIMIT: Duration = Duration::from_secs(30);

@@ -15,16 +15,16 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tumen::client::TaskPaths;
-use tumen::client::driver::mock::MockDriver;
-use tumen::client::driver::{
+use tumen_drivers::mock::MockDriver;
+use tumen_drivers::task_env::TaskPaths;
+use tumen_drivers::{
     Driver, DriverError, DriverFingerprint, EventSink, ExecRequest, ExitResult, NetworkSpec,
     SharedNetwork, StartError, TaskDirs, TaskHandle, TaskSpec,
 };
-use tumen::env::Env;
-use tumen::model::AllocId;
-use tumen::model::driver_config::DriverConfig;
-use tumen::rpc::node::{ExecStream, TaskStats};
+use tumen_env::Env;
+use tumen_model::AllocId;
+use tumen_model::driver_config::DriverConfig;
+use tumen_rpc::node::{ExecStream, TaskStats};
 
 use crate::trace::Trace;
 

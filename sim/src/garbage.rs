@@ -15,20 +15,22 @@ use hyper::Method;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::{Builder, Runtime};
-use tumen::agent::config::settings::{self, Settings};
-use tumen::agent::config::{Config, HostInfo};
-use tumen::client::template::{self, Data, Dependency, Variable};
-use tumen::env::Entropy;
-use tumen::env::timeout;
-use tumen::http::dto::jobs::JobRegisterRequest;
-use tumen::jobspec::{self, NoHostAccess, Source, Variables};
-use tumen::model::canonicalize::CanonicalDefaults;
-use tumen::model::service::ServiceHealth;
-use tumen::model::{AllocId, Level, NodeId, ServiceRegistration, Timestamp};
-use tumen::proxy::routes::Routes;
-use tumen::rpc::api::{Call, Query};
-use tumen::rpc::{codec, frame};
-use tumen::state::{Command, State};
+use tumen_admission::canonicalize::CanonicalDefaults;
+use tumen_agent::config::settings::{self, Settings};
+use tumen_agent::config::{Config, HostInfo};
+use tumen_dto::jobs::JobRegisterRequest;
+use tumen_env::Entropy;
+use tumen_env::timeout;
+use tumen_jobspec as jobspec;
+use tumen_jobspec::{NoHostAccess, Source, Variables};
+use tumen_model::service::ServiceHealth;
+use tumen_model::{AllocId, Level, NodeId, ServiceRegistration, Timestamp};
+use tumen_proxy::routes::Routes;
+use tumen_rpc::api::{Call, Query};
+use tumen_rpc::{codec, frame};
+use tumen_state::{Command, State};
+use tumen_template as template;
+use tumen_template::{Data, Dependency, Variable};
 
 use crate::cluster::Cluster;
 use crate::http::send_request;
@@ -69,7 +71,7 @@ pub fn job_request(bytes: &[u8]) {
 /// Reads the tags of a service, one a line.
 pub fn route_tags(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
-    let id = tumen::env::sim::SimEntropy::named(1, "service").uuid();
+    let id = tumen_env::sim::SimEntropy::named(1, "service").uuid();
     let service = ServiceRegistration {
         id: "a".to_string(),
         name: "web".to_string(),

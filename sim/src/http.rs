@@ -10,7 +10,7 @@ use hyper::header::{CONNECTION, HOST};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tumen::env::{Env, timeout};
+use tumen_env::{Env, timeout};
 
 use crate::tokens::MANAGEMENT;
 

@@ -23,12 +23,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tumen::consensus::{Consensus, Leadership, ServerId};
-use tumen::model::resources::Amounts;
-use tumen::model::{
+use tumen_consensus::{Consensus, Leadership, ServerId};
+use tumen_model::resources::Amounts;
+use tumen_model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, Index, Node, NodeStatus, RequestId,
 };
-use tumen::state::{Key, Snapshot, Table};
+use tumen_state::{Key, Snapshot, Table};
 
 use crate::engine::Engine;
 use crate::launches::Commits;

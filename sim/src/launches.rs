@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tumen::model::{EvalTrigger, JobId};
-use tumen::state::Snapshot;
+use tumen_model::{EvalTrigger, JobId};
+use tumen_state::Snapshot;
 
 use crate::cluster::{Cluster, key};
 

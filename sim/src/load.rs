@@ -7,8 +7,8 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
-use tumen::env::sim::SimEntropy;
-use tumen::env::{Task, spawn};
+use tumen_env::sim::SimEntropy;
+use tumen_env::{Task, spawn};
 
 use crate::cluster::Cluster;
 use crate::history::{Event, History, Operation};

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tumen::agent::config::settings::{Place, Setting, Settings};
-use tumen::agent::config::{self, Config, flags};
-use tumen::agent::{Agent, BuildError};
-use tumen::client::driver::Drivers;
-use tumen::consensus::{Consensus, LogError, StartError};
-use tumen::env::Env;
-use tumen::env::alloc_fs::RootedPath;
-use tumen::env::process::Process;
-use tumen::env::sim::SimWorld;
-use tumen::model::connect::PROXY_DRIVER;
-use tumen::model::job::NETWORK_DRIVER;
-use tumen::model::{ConfigValue, Level};
+use tumen_agent::config::settings::{Place, Setting, Settings};
+use tumen_agent::config::{self, Config, flags};
+use tumen_agent::{Agent, BuildError};
+use tumen_consensus::{Consensus, LogError, StartError};
+use tumen_drivers::Drivers;
+use tumen_env::Env;
+use tumen_env::alloc_fs::RootedPath;
+use tumen_env::process::Process;
+use tumen_env::sim::SimWorld;
+use tumen_model::connect::PROXY_DRIVER;
+use tumen_model::job::NETWORK_DRIVER;
+use tumen_model::{ConfigValue, Level};
 
 use crate::engine::Engine;
 use crate::invariants::{Disruption, InvariantChecker};
@@ -158,7 +158,7 @@ impl Machine {
         let agent = match built.expect("building an agent does not panic") {
             Ok(agent) => agent,
             Err(error) => {
-                let what = format!("does not start: {}", tumen::model::error_chain(&error));
+                let what = format!("does not start: {}", tumen_model::error_chain(&error));
                 match error {
                     // Simulated disks lose unsynced data, but never damage synced data.
                     BuildError::Consensus(StartError::Log(LogError::Damaged { .. })) => {

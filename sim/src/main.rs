@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use tumen::model::failpoints::Failpoint;
+use tumen_model::failpoints::Failpoint;
 use tumen_sim::run::{SimResult, first_difference};
 use tumen_sim::scenario::Scenario;
 use tumen_sim::shrink::shrink;
@@ -32,7 +32,8 @@ Every hundredth seed runs twice, to check that runs are deterministic. Exits wit
 const REPEAT_INTERVAL: u64 = 100;
 /// Number of seeds within which a failpoint must be detected.
 const MAX_SEEDS_PER_FAILPOINT: u64 = 200;
-const FAILPOINTS_DISABLED: &str = "failpoints require `--features bugs`";
+const FAILPOINTS_DISABLED: &str =
+    "a build without debug assertions has no failpoints: use `cargo sim`";
 
 /// The command line.
 #[derive(Default)]
@@ -107,7 +108,7 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Args, String> {
 }
 
 fn parse_failpoint(name: &str) -> Result<Failpoint, String> {
-    if !cfg!(feature = "bugs") {
+    if !Failpoint::COMPILED_IN {
         return Err(FAILPOINTS_DISABLED.to_owned());
     }
     let found = Failpoint::ALL
@@ -233,7 +234,7 @@ fn minimize(scenario: Scenario) -> bool {
 
 /// Searches for a seed that detects each failpoint, and prints its first failure.
 fn check_failpoints() -> bool {
-    if !cfg!(feature = "bugs") {
+    if !Failpoint::COMPILED_IN {
         println!("{FAILPOINTS_DISABLED}");
         return false;
     }

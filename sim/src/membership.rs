@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use serde_json::Value;
-use tumen::consensus::ServerId;
+use tumen_consensus::ServerId;
 
 use crate::cluster::Cluster;
 use crate::fault::LEADER;

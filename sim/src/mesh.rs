@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use tumen::env::alloc_fs::RootedPath;
-use tumen::model::connect::{MeshService, ProxySettings, proxy_service};
-use tumen::model::service::ServiceHealth;
-use tumen::state::Snapshot;
+use tumen_env::alloc_fs::RootedPath;
+use tumen_model::connect::{MeshService, ProxySettings, proxy_service};
+use tumen_model::service::ServiceHealth;
+use tumen_state::Snapshot;
 
 use crate::cluster::Cluster;
 use crate::machine::Machine;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RData, RecordType};
-use tumen::env::timeout;
-use tumen::model::service::ServiceHealth;
-use tumen::state::Snapshot;
+use tumen_env::timeout;
+use tumen_model::service::ServiceHealth;
+use tumen_state::Snapshot;
 
 use crate::cluster::Cluster;
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use hyper::Method;
 use serde_json::{Value, json};
-use tumen::env::sim::SimEntropy;
-use tumen::env::{Entropy, Env};
+use tumen_env::sim::SimEntropy;
+use tumen_env::{Entropy, Env};
 
 use crate::history::{Event, History, Operation};
 use crate::http::{Response, send_request, send_request_with};

@@ -8,11 +8,11 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 use tokio::time::Instant;
-use tumen::env::Entropy;
-use tumen::env::sim::SimEntropy;
-use tumen::model::failpoints::Failpoint;
-use tumen::model::{AllocClientStatus, Allocation, ClusterView, Job, JobKey, JobType, Node};
-use tumen::state::Snapshot;
+use tumen_env::Entropy;
+use tumen_env::sim::SimEntropy;
+use tumen_model::failpoints::Failpoint;
+use tumen_model::{AllocClientStatus, Allocation, ClusterView, Job, JobKey, JobType, Node};
+use tumen_state::Snapshot;
 
 use crate::cluster::{Cluster, desired_allocs, key, starts_old};
 use crate::fault::{self, Fault};
@@ -78,8 +78,7 @@ impl Scenario {
     pub fn run(&self) -> SimResult {
         let size = (self.servers, self.clients);
         run(self.seed, size, async |cluster: &mut Cluster| {
-            #[cfg(feature = "bugs")]
-            tumen::model::failpoints::activate(self.failpoint);
+            tumen_model::failpoints::activate(self.failpoint);
             self.execute(cluster).await;
         })
     }

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use tumen::env::Entropy;
+use tumen_env::Entropy;
 
 use crate::fault::{Fault, LEADER, TOLERATED_DELAY_MS};
 

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use hyper::Method;
 use serde_json::{Value, json};
-use tumen::agent::config::settings::{Place, Settings};
-use tumen::env::sim::SimEntropy;
-use tumen::env::tls::{Certificate, PemFile};
-use tumen::env::{Entropy, Env};
-use tumen::gossip::Key;
-use tumen::model::member_name::MEMBER_ATTRIBUTE;
-use tumen::model::{ClusterView, ConfigValue};
+use tumen_agent::config::settings::{Place, Settings};
+use tumen_env::sim::SimEntropy;
+use tumen_env::tls::{Certificate, PemFile};
+use tumen_env::{Entropy, Env};
+use tumen_gossip::Key;
+use tumen_model::member_name::MEMBER_ATTRIBUTE;
+use tumen_model::{ClusterView, ConfigValue};
 
 use crate::cluster::{Cluster, starts_old};
 use crate::fault::{self, LEADER};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tumen::model::{AllocClientStatus, AllocId, ClusterView, EvalStatus};
-use tumen::state::Snapshot;
+use tumen_model::{AllocClientStatus, AllocId, ClusterView, EvalStatus};
+use tumen_state::Snapshot;
 
 use crate::cluster::Cluster;
 use crate::machine::Machine;

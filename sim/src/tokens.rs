@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tumen::env::Entropy;
-use tumen::env::sim::SimEntropy;
+use tumen_env::Entropy;
+use tumen_env::sim::SimEntropy;
 
 /// The management token with which all operators work. Open clusters ignore it.
 pub const MANAGEMENT: &str = "5ec2e700-0000-4000-8000-000000000001";

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 
 use super::config::AuditConfig;
 use super::log_file::{LogFile, LogFileConfig};
-use crate::env::{Clock, blocking};
-use crate::http::{Audit, AuditSink};
+use tumen_env::{Clock, blocking};
+use tumen_http::{Audit, AuditSink};
 
 /// Opens the log of this configuration.
 pub(super) fn open(config: &AuditConfig, clock: &Arc<dyn Clock>) -> io::Result<Audit> {
@@ -79,7 +79,7 @@ mod tests {
             enforced: true,
             filters: Vec::new(),
         };
-        let clock = crate::env::Env::sim(1).clock;
+        let clock = tumen_env::Env::sim(1).clock;
         let audit = open(&config, &clock).unwrap();
         audit.sink.write("one\n".to_owned()).await.unwrap();
         let mode = std::os::unix::fs::PermissionsExt::mode(

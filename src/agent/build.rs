@@ -11,18 +11,21 @@ use futures_util::future::join_all;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::client::driver::Drivers;
-use crate::client::{self, Client, Identity};
-use crate::consensus::{self, Consensus};
-use crate::env::{Env, Listener, Store};
-use crate::federation;
-use crate::gossip::{self, Gossip, PlainGossip};
-use crate::http::Audit;
-use crate::model::node::DrainSpec;
-use crate::model::operation::NodeCredentials;
-use crate::model::{Caller, MemberRecord, NodeId, ServerRole};
-use crate::rpc::serve::Services;
-use crate::rpc::{
+use tumen_client as client;
+use tumen_client::{Client, Identity};
+use tumen_consensus as consensus;
+use tumen_consensus::Consensus;
+use tumen_drivers::Drivers;
+use tumen_env::{Env, Listener, Store};
+use tumen_federation as federation;
+use tumen_gossip as gossip;
+use tumen_gossip::{Gossip, PlainGossip};
+use tumen_http::Audit;
+use tumen_model::node::DrainSpec;
+use tumen_model::operation::NodeCredentials;
+use tumen_model::{Caller, MemberRecord, NodeId, ServerRole};
+use tumen_rpc::serve::Services;
+use tumen_rpc::{
     AgentApi, Api, CallerApi, Gateway, JoinApi, Pool, RemoteApi, RemoteNodes, TaskSocket, gateways,
     task_sockets,
 };
@@ -45,7 +48,7 @@ use super::server_role::{self, Replica, RunningServer};
 use super::sockets::{self, Sockets};
 use super::subsystem::Subsystem;
 use super::tls::{AgentTls, TlsError};
-use super::{REVISION, VERSION};
+use super::{VERSION, revision};
 
 /// Why an agent could not be built.
 #[derive(Debug, thiserror::Error)]
@@ -71,14 +74,14 @@ pub enum BuildError {
     #[error("client setup failed")]
     Client(#[from] client::StartError),
     #[error("could not read or write a file in the agent's state directory")]
-    Identity(#[from] crate::env::atomic_file::AtomicFileError),
+    Identity(#[from] tumen_env::atomic_file::AtomicFileError),
     #[error("could not open the local store")]
-    Store(#[from] crate::env::store::StoreError),
+    Store(#[from] tumen_env::store::StoreError),
     #[error("the path of the host volume \"{name}\" cannot be used")]
     HostVolume {
         name: String,
         #[source]
-        source: crate::env::alloc_fs::FsError,
+        source: tumen_env::alloc_fs::FsError,
     },
     #[error("TLS setup failed")]
     Tls(#[from] TlsError),
@@ -373,7 +376,7 @@ impl Builder {
             rpc_addr: self.addrs.rpc,
             serf_addr: self.addrs.serf,
             build: VERSION.to_string(),
-            revision: REVISION.to_string(),
+            revision: revision::get().to_string(),
             protocol: self.env.level.supported(),
             version: 0,
         }
@@ -501,7 +504,7 @@ impl Builder {
             .with_tls(self.tls.rpc.clone());
         let token = self.rpc_token.clone();
         let (env, tokens) = (self.env.clone(), self.keys.tokens());
-        let serve = crate::rpc::serve(env, listener, services, tokens, token.clone());
+        let serve = tumen_rpc::serve(env, listener, services, tokens, token.clone());
         let runtime = &self.env.network_runtime;
         runtime.enter(|| Subsystem::start("rpc", token, &self.process, serve))
     }

@@ -6,24 +6,25 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::client::driver::docker::DockerDriver;
-use crate::client::driver::exec::{ExecDriver, ExecOptions, Host, Kind};
-use crate::client::driver::mock::MockDriver;
-use crate::client::driver::{Drivers, NodeFacts};
-use crate::client::network::HostNetworks;
-use crate::client::{self, Client, Identity};
-use crate::env::alloc_fs::RootedPath;
-use crate::env::{Env, Store};
-use crate::model::connect::PROXY_DRIVER;
-use crate::model::host_network::HostNetwork;
-use crate::model::node::{GossipTransport, NodeReserved};
-use crate::model::resources::Amounts;
-use crate::rpc::{Api, Gateway, Nodes, TaskSocket};
+use tumen_client as client;
+use tumen_client::{Client, Identity};
+use tumen_drivers::docker::DockerDriver;
+use tumen_drivers::exec::{ExecDriver, ExecOptions, Host, Kind};
+use tumen_drivers::mock::MockDriver;
+use tumen_drivers::network::HostNetworks;
+use tumen_drivers::{Drivers, NodeFacts};
+use tumen_env::alloc_fs::RootedPath;
+use tumen_env::{Env, Store};
+use tumen_model::connect::PROXY_DRIVER;
+use tumen_model::host_network::HostNetwork;
+use tumen_model::node::{GossipTransport, NodeReserved};
+use tumen_model::resources::Amounts;
+use tumen_rpc::{Api, Gateway, Nodes, TaskSocket};
 
 use super::build::BuildError;
 use super::config::{Addrs, ClientConfig, Config};
 use super::dirs::Dirs;
-use super::{REVISION, VERSION};
+use super::{VERSION, revision};
 
 /// The parts of the agent that its client uses.
 pub(super) struct ClientContext<'a> {
@@ -175,7 +176,7 @@ fn node_config(
         entry_points: settings.ingress.entry_points.clone(),
         eligible: !settings.default_ineligible,
         version: VERSION.to_string(),
-        revision: REVISION.to_string(),
+        revision: revision::get().to_string(),
     }
 }
 

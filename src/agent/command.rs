@@ -5,12 +5,12 @@ use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use crate::client::Client;
-use crate::env::faults::{control, cpu};
-use crate::env::log::{Format, Level};
-use crate::env::real::{self, raise_file_limit};
-use crate::env::{Env, LogRing, spawn};
-use crate::model::error_chain;
+use tumen_client::Client;
+use tumen_env::faults::{control, cpu};
+use tumen_env::log::{Format, Level};
+use tumen_env::real::{self, raise_file_limit};
+use tumen_env::{Env, LogRing, spawn};
+use tumen_model::error_chain;
 
 use super::build::Agent;
 use super::config::flags::AgentArgs;
@@ -423,7 +423,7 @@ mod tests {
     #![allow(clippy::disallowed_methods, reason = "a file to reload")]
 
     use super::*;
-    use crate::client::driver::Drivers;
+    use tumen_drivers::Drivers;
 
     #[test]
     fn a_reload_applies_the_log_level_and_lists_keys_that_need_a_restart() {

@@ -3,9 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::env::Env;
-use crate::env::alloc_fs::RootedPath;
-use crate::env::disk::DiskLock;
+use tumen_env::Env;
+use tumen_env::alloc_fs::RootedPath;
+use tumen_env::disk::DiskLock;
 
 use super::build::BuildError;
 use super::config::Config;
@@ -92,7 +92,7 @@ async fn restrict(env: &Env, dir: &Path, mode: u32) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::config::{HostInfo, flags};
+    use crate::config::{HostInfo, flags};
 
     #[tokio::test(start_paused = true)]
     async fn a_data_directory_in_use_is_refused() {

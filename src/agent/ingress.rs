@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::env::tls::{self, FileError, PemFile};
-use crate::env::{Env, Listener, TaskSet};
-use crate::proxy::ingress::{self, Settings};
-use crate::rpc::Api;
+use tumen_env::tls::{self, FileError, PemFile};
+use tumen_env::{Env, Listener, TaskSet};
+use tumen_proxy::ingress::{self, Settings};
+use tumen_rpc::Api;
 
 use super::build::BuildError;
 use super::config::{Config, IngressConfig};

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::env::Env;
-use crate::federation::Federation;
-use crate::gossip::{Gossip, JoinRefusal, PushPullError};
-use crate::model::{MemberRecord, MemberStatus};
-use crate::rpc::{self, CallError, Pool};
+use tumen_env::Env;
+use tumen_federation::Federation;
+use tumen_gossip::{Gossip, JoinRefusal, PushPullError};
+use tumen_model::{MemberRecord, MemberStatus};
+use tumen_rpc as rpc;
+use tumen_rpc::{CallError, Pool};
 
 use super::config::{JoinConfig, RPC_PORT, SERF_PORT};
 

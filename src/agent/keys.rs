@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use sha2::Sha256;
 use tokio::sync::watch;
 
-use crate::env::Env;
-use crate::env::atomic_file::{self, AtomicFileError, Magic};
-use crate::gossip::{Key, KeyError, Keyring, PlainGossip};
-use crate::model::{Level, trust};
-use crate::rpc::{AgentError, ClusterToken, KeyringOp, Tokens};
+use tumen_env::Env;
+use tumen_env::atomic_file::{self, AtomicFileError, Magic};
+use tumen_gossip::{Key, KeyError, Keyring, PlainGossip};
+use tumen_model::{Level, trust};
+use tumen_rpc::{AgentError, ClusterToken, KeyringOp, Tokens};
 
 /// The name of the file with the saved keys.
 const FILE: &str = "keyring";

@@ -10,25 +10,26 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::watch;
 
-use crate::client::Client;
-use crate::consensus::{Consensus, Role};
-use crate::env::{Env, LogRing, Metrics};
-use crate::federation::Federation;
-use crate::gossip::{Gossip, GossipError};
-use crate::model::workers::{WorkerConfig, WorkerStatus};
-use crate::model::{Member, MemberStatus, Members};
-use crate::rpc::{
-    self, AgentApi, AgentError, AgentInfo, Health, Inspection, KeyringOp, KeyringReport, LogFrames,
+use tumen_client::Client;
+use tumen_consensus::{Consensus, Role};
+use tumen_env::{Env, LogRing, Metrics};
+use tumen_federation::Federation;
+use tumen_gossip::{Gossip, GossipError};
+use tumen_model::workers::{WorkerConfig, WorkerStatus};
+use tumen_model::{Member, MemberStatus, Members};
+use tumen_rpc as rpc;
+use tumen_rpc::{
+    AgentApi, AgentError, AgentInfo, Health, Inspection, KeyringOp, KeyringReport, LogFrames,
     MemberTls, NodeError, Pool, RpcTls,
 };
-use crate::server::Server;
+use tumen_server::Server;
 
 use super::config::{Addrs, Config};
 use super::inspect::Inspector;
 use super::join::Joiner;
 use super::keys::AgentKeys;
 use super::reload::ReloadRequests;
-use super::{REVISION, VERSION};
+use super::{VERSION, revision};
 
 /// The number of concurrent keyring requests to members, and the timeout of each.
 const KEYRINGS_AT_ONCE: usize = 32;
@@ -75,7 +76,7 @@ impl LocalAgent {
             region: config.region.clone(),
             datacenter: config.datacenter.clone(),
             version: VERSION.to_string(),
-            revision: REVISION.to_string(),
+            revision: revision::get().to_string(),
             server: config.server.is_some(),
             client: config.client.is_some(),
             dev: config.dev,
@@ -130,7 +131,7 @@ impl LocalAgent {
         let configuration = format!("[{}]", shown.collect::<Vec<_>>().join(" "));
         let last_contact = match status.role {
             Role::Leader => "0".to_string(),
-            _ => crate::model::duration::format(consensus.last_contact()),
+            _ => tumen_model::duration::format(consensus.last_contact()),
         };
         section([
             ("applied_index", status.applied_index.to_string()),

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::env::Clock;
-use crate::model::Timestamp;
+use tumen_env::Clock;
+use tumen_model::Timestamp;
 
 /// The name of the file if only its directory is configured: that of Nomad, which other programs
 /// may read.
@@ -147,7 +147,7 @@ fn name_parts(path: &Path) -> (String, String) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use tumen_env::Env;
 
     #[tokio::test(start_paused = true)]
     async fn files_begin_anew_by_size_and_time_and_the_oldest_are_removed() {

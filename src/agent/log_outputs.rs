@@ -10,8 +10,8 @@ use super::config::Config;
 use super::log_file::LogFile;
 use super::output::GatedWriter;
 use super::syslog;
-use crate::env::log::Level;
-use crate::env::{Env, Task, spawn};
+use tumen_env::log::Level;
+use tumen_env::{Env, Task, spawn};
 
 /// How long the end of the process waits for lines that are not written yet.
 const CLOSE_MAX: Duration = Duration::from_secs(1);

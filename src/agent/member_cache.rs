@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use crate::env::Store;
-use crate::env::store::{Batch, StoreError};
-use crate::federation::SAVED_REGIONS_KEY;
-use crate::model::{MemberRecord, MemberStatus, Members, level};
+use tumen_env::Store;
+use tumen_env::store::{Batch, StoreError};
+use tumen_federation::SAVED_REGIONS_KEY;
+use tumen_model::{MemberRecord, MemberStatus, Members, level};
 
 const KEY: &[u8] = b"members";
 
@@ -97,10 +97,10 @@ pub(super) mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::env::sim::SimWorld;
-    use crate::model::{Member, ServerRole};
+    use tumen_env::sim::SimWorld;
+    use tumen_model::{Member, ServerRole};
 
-    pub(in crate::agent) fn member(number: u128, server: bool, status: MemberStatus) -> Member {
+    pub(crate) fn member(number: u128, server: bool, status: MemberStatus) -> Member {
         let addr = |port: u16| format!("10.0.0.{number}:{port}").parse().unwrap();
         let record = MemberRecord {
             id: Uuid::from_u128(number),

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::client::Client;
-use crate::env::{Env, TaskSet};
-use crate::proxy::catalog::Catalog;
-use crate::proxy::dns::NameServer;
-use crate::proxy::instances::Origin;
-use crate::rpc::{AgentApi, Api, Gateway};
+use tumen_client::Client;
+use tumen_env::{Env, TaskSet};
+use tumen_proxy::catalog::Catalog;
+use tumen_proxy::dns::NameServer;
+use tumen_proxy::instances::Origin;
+use tumen_rpc::{AgentApi, Api, Gateway};
 
 use super::config::Config;
 use super::subsystem::Subsystem;

@@ -16,9 +16,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::env::{Env, timeout};
-use crate::model::node::GossipTransport;
-use crate::model::{MemberRecord, MemberStatus, Members};
+use tumen_env::{Env, timeout};
+use tumen_model::node::GossipTransport;
+use tumen_model::{MemberRecord, MemberStatus, Members};
 
 use super::config::JoinConfig;
 use super::join::{JoinError, Joined, Joiner};
@@ -316,11 +316,12 @@ mod tests {
 
     use super::super::member_cache::tests::member;
     use super::*;
-    use crate::env::sim::SimWorld;
-    use crate::env::{Task, spawn};
-    use crate::federation::Federation;
-    use crate::gossip::{self, Gossip, Keyring};
-    use crate::rpc::{ClusterToken, Pool};
+    use tumen_env::sim::SimWorld;
+    use tumen_env::{Task, spawn};
+    use tumen_federation::Federation;
+    use tumen_gossip as gossip;
+    use tumen_gossip::{Gossip, Keyring};
+    use tumen_rpc::{ClusterToken, Pool};
 
     const SECOND: Duration = Duration::from_secs(1);
 

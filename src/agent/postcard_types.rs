@@ -1,9 +1,9 @@
-//! The types that this layer stores with postcard; see `released_types`.
+//! The types that this crate stores with postcard; see `tests/released`.
 
-use crate::model::MemberRecord;
-use crate::type_tracer::Tracer;
+use tumen_model::MemberRecord;
+use tumen_model::level::Roots;
 
-pub(crate) fn trace(tracer: &mut Tracer) {
-    tracer.root::<Vec<MemberRecord>>("remembered members");
-    tracer.root::<Vec<Vec<u8>>>("keyring file");
+pub fn list(roots: &mut impl Roots) {
+    roots.root::<Vec<MemberRecord>>("remembered members");
+    roots.root::<Vec<Vec<u8>>>("keyring file");
 }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::server_role::RunningServer;
-use crate::client::Client;
-use crate::federation::{Federation, RegionService, TunnelSender};
-use crate::rpc::serve::Services;
-use crate::rpc::{AgentApi, AgentService, AgentStreams, Api, ApiService, ConnKind, NodeService};
+use tumen_client::Client;
+use tumen_federation::{Federation, RegionService, TunnelSender};
+use tumen_rpc::serve::Services;
+use tumen_rpc::{AgentApi, AgentService, AgentStreams, Api, ApiService, ConnKind, NodeService};
 
 /// The services on the rpc port.
 pub(super) fn rpc_services(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime as Tokio};
 
 use super::config::Config;
-use crate::env::{Env, Runtime, real};
+use tumen_env::{Env, Runtime, real};
 
 /// The maximum number of threads for blocking work: short file operations of logs and allocations.
 /// With more, a burst of task starts would create many threads, which cost memory.

@@ -6,14 +6,15 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::consensus::{self, AddressResolver, Bootstrap, Consensus, Peer};
-use crate::env::Env;
-use crate::federation::Federation;
-use crate::gossip::Gossip;
-use crate::model::{MemberRecord, Members};
-use crate::rpc::{Api, ForwardingApi, Pool, RootKeyApi};
-use crate::server::{AclConfig, IdentityConfig, Keystore, NodeProber, RaftCluster, Server};
-use crate::state;
+use tumen_consensus as consensus;
+use tumen_consensus::{AddressResolver, Bootstrap, Consensus, Peer};
+use tumen_env::Env;
+use tumen_federation::Federation;
+use tumen_gossip::Gossip;
+use tumen_model::{MemberRecord, Members};
+use tumen_rpc::{Api, ForwardingApi, Pool, RootKeyApi};
+use tumen_server::{AclConfig, IdentityConfig, Keystore, NodeProber, RaftCluster, Server};
+use tumen_state as state;
 
 use super::VERSION;
 use super::build::BuildError;

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::client::{Client, Identity};
-use crate::consensus::Consensus;
-use crate::env::real::remove_tree;
-use crate::env::{Clock, Env, timeout};
-use crate::gossip::Gossip;
-use crate::model::operation::NodeCredentials;
-use crate::model::{Caller, RequestId};
-use crate::rpc::{Api, Call, Op};
+use tumen_client::{Client, Identity};
+use tumen_consensus::Consensus;
+use tumen_env::real::remove_tree;
+use tumen_env::{Clock, Env, timeout};
+use tumen_gossip::Gossip;
+use tumen_model::operation::NodeCredentials;
+use tumen_model::{Caller, RequestId};
+use tumen_rpc::{Api, Call, Op};
 
 use super::build::Agent;
 use super::member_cache::MemberCache;

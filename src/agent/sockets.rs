@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select_all};
 
-use crate::env::{Conn, Env, Listener};
-use crate::gossip;
+use tumen_env::{Conn, Env, Listener};
+use tumen_gossip as gossip;
 
 use super::build::BuildError;
 use super::config::{Addrs, Config};
@@ -94,8 +94,8 @@ fn any_port(addr: SocketAddr) -> SocketAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::config::settings::{self, Settings};
-    use crate::agent::config::{HostInfo, flags};
+    use crate::config::settings::{self, Settings};
+    use crate::config::{HostInfo, flags};
 
     fn config(args: &str, text: &str) -> Config {
         let mut settings = Settings::default();

@@ -2,7 +2,7 @@
 
 use tokio_util::sync::CancellationToken;
 
-use crate::env::{Task, spawn_essential};
+use tumen_env::{Task, spawn_essential};
 
 /// A part of the agent that runs in its own task.
 pub(super) struct Subsystem {

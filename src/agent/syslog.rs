@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use tokio::net::UnixDatagram;
 use tokio_util::sync::CancellationToken;
 
-use crate::env::log::{Level, LogLine, LogNext, LogSubscription};
+use tumen_env::log::{Level, LogLine, LogNext, LogSubscription};
 
 /// The socket of the system's syslog.
 pub const SOCKET: &str = "/dev/log";
@@ -73,7 +73,7 @@ fn message(facility: u8, line: &LogLine) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use tumen_env::Env;
 
     #[tokio::test]
     async fn lines_are_sent_with_their_priority() {

@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio_util::sync::CancellationToken;
 
-use crate::env::tls::{self, Certificate, Clients, FileError, Identity, PemFile};
-use crate::env::{Env, Listener};
-use crate::http::HttpTls;
-use crate::model::Timestamp;
-use crate::rpc::{JOIN_PROTOCOL, RpcTls, RpcTlsConfig};
+use tumen_env::tls::{self, Certificate, Clients, FileError, Identity, PemFile};
+use tumen_env::{Env, Listener};
+use tumen_http::HttpTls;
+use tumen_model::Timestamp;
+use tumen_rpc::{JOIN_PROTOCOL, RpcTls, RpcTlsConfig};
 
 use super::config::{Config, TlsConfig};
 

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use super::policy::{Grade, Policy};
 use super::rules::Rules;
-use crate::model::access::{
+use tumen_model::access::{
     Access, Capability, PoolCapability, VariableCapability, VolumeCapability,
 };
-use crate::model::{JobId, Namespace, trust};
+use tumen_model::{JobId, Namespace, trust};
 
 /// Separates the namespace from the path in the patterns for variables. Neither contains it.
 const SEPARATOR: char = '\0';

@@ -79,8 +79,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::auth::jwk::from_jwks;
-    use crate::auth::jwt::{Algorithm, Jwt, encode};
+    use crate::jwk::from_jwks;
+    use crate::jwt::{Algorithm, Jwt, encode};
 
     #[test]
     fn a_provider_can_verify_the_signatures() {

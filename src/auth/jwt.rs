@@ -182,8 +182,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::auth::jwk::{from_jwks, from_pem};
-    use crate::auth::testing::Issuer;
+    use crate::jwk::{from_jwks, from_pem};
+    use crate::testing::Issuer;
 
     fn verify(token: &str, allowed: Algorithm, keys: &[PublicKey]) -> Result<(), JwtError> {
         Jwt::parse(token)?.verify(&[allowed], keys)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::glob;
+use tumen_model::glob;
 
 /// Capabilities by pattern.
 #[derive(Clone, Debug)]

@@ -1,5 +1,7 @@
 //! Signed tokens for tests.
 
+#![allow(clippy::unwrap_used, reason = "a test that panics fails")]
+
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use ring::rand::SystemRandom;
@@ -10,7 +12,7 @@ use ring::signature::{
 use serde_json::{Value, json};
 
 /// Signs tokens with one key.
-pub(crate) struct Issuer {
+pub struct Issuer {
     key_id: String,
     key: Key,
 }
@@ -23,7 +25,7 @@ enum Key {
 
 impl Issuer {
     /// Its key has the id `k<seed>`.
-    pub(crate) fn ed25519(seed: u8) -> Self {
+    pub fn ed25519(seed: u8) -> Self {
         let key = Ed25519KeyPair::from_seed_unchecked(&[seed; 32]);
         Self {
             key_id: format!("k{seed}"),
@@ -31,11 +33,11 @@ impl Issuer {
         }
     }
 
-    pub(crate) fn p256() -> Self {
+    pub fn p256() -> Self {
         Self::ecdsa(&ECDSA_P256_SHA256_FIXED_SIGNING, Key::P256)
     }
 
-    pub(crate) fn p384() -> Self {
+    pub fn p384() -> Self {
         Self::ecdsa(&ECDSA_P384_SHA384_FIXED_SIGNING, Key::P384)
     }
 
@@ -49,7 +51,7 @@ impl Issuer {
         }
     }
 
-    pub(crate) fn token(&self, claims: &Value) -> String {
+    pub fn token(&self, claims: &Value) -> String {
         let algorithm = match self.key {
             Key::Ed25519(_) => "EdDSA",
             Key::P256(_) => "ES256",
@@ -58,7 +60,7 @@ impl Issuer {
         self.token_with(&json!({"alg": algorithm, "kid": self.key_id}), claims)
     }
 
-    pub(crate) fn token_with(&self, header: &Value, claims: &Value) -> String {
+    pub fn token_with(&self, header: &Value, claims: &Value) -> String {
         let part = |json: &Value| BASE64_URL_SAFE_NO_PAD.encode(json.to_string());
         let message = format!("{}.{}", part(header), part(claims));
         let bytes = message.as_bytes();
@@ -73,7 +75,7 @@ impl Issuer {
     }
 
     /// The public key as a JSON Web Key Set.
-    pub(crate) fn jwks(&self) -> Value {
+    pub fn jwks(&self) -> Value {
         let text = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
         let point = |key: &EcdsaKeyPair, crv: &str| {
             let point = &key.public_key().as_ref()[1..];
@@ -92,7 +94,7 @@ impl Issuer {
     }
 
     /// The public key of Ed25519 in PEM format.
-    pub(crate) fn pem(&self) -> String {
+    pub fn pem(&self) -> String {
         let Key::Ed25519(key) = &self.key else {
             panic!("only for Ed25519");
         };

@@ -2,10 +2,10 @@ use proptest::prelude::*;
 
 use super::policy::{Grade, Policy};
 use super::{Acl, Workload};
-use crate::model::access::{
+use tumen_model::access::{
     Access, Capability, PoolCapability, VariableCapability, VolumeCapability,
 };
-use crate::model::{JobId, Namespace};
+use tumen_model::{JobId, Namespace};
 
 fn acl(policies: &[&str]) -> Acl {
     let parsed = policies.iter().map(|text| Policy::parse(text).unwrap());

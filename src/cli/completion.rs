@@ -17,7 +17,7 @@ use super::cmd;
 use super::context::Environment;
 use super::go_flags::{self, Words};
 use super::http_client::Client;
-use crate::http::dto::misc::{SearchRequest, SearchResponse};
+use tumen_dto::misc::{SearchRequest, SearchResponse};
 
 /// The environment variable with which a shell requests completion.
 pub const VARIABLE: &str = "TUMEN_COMPLETE";
@@ -200,7 +200,7 @@ fn with_completer(arg: Arg, source: &Arc<Source>) -> Arg {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::tests::server::Server;
+    use crate::tests::server::Server;
 
     fn complete_at(address: &str, line: &str) -> Vec<String> {
         let address = address.to_owned();

@@ -14,7 +14,7 @@ use super::error::{CommandError, CommandResult};
 use super::format;
 use super::http_client::Client;
 use super::json::FormatFlags;
-use crate::model::text::decode_text;
+use tumen_model::text::decode_text;
 
 /// Looks up an environment variable.
 pub type Environment = Box<dyn Fn(&str) -> Option<String>>;

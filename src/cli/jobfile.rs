@@ -8,11 +8,11 @@ use serde_json::Value;
 use super::context::Ctx;
 use super::error::CommandError;
 use super::values;
-use crate::http::dto::jobs::JobSubmission;
-use crate::http::dto::read as read_json;
-use crate::jobspec::{Diagnostic, HostAccess, Source, Variables, parse, render};
-use crate::model::draft::JobDraft;
-use crate::model::text::decode_text;
+use tumen_admission::draft::JobDraft;
+use tumen_dto::jobs::JobSubmission;
+use tumen_dto::read as read_json;
+use tumen_jobspec::{Diagnostic, HostAccess, Source, Variables, parse, render};
+use tumen_model::text::decode_text;
 
 /// The flags for reading a job file.
 #[derive(Clone, Debug, Default, clap::Args)]

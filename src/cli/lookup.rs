@@ -8,13 +8,13 @@ use super::error::{CommandError, ErrorContext};
 use super::http_client::{ApiError, Client, escape};
 use super::output::table;
 use super::{format, show};
-use crate::http::dto::alloc::{AllocListStub, Allocation};
-use crate::http::dto::deployment::Deployment;
-use crate::http::dto::eval::Evaluation;
-use crate::http::dto::jobs::JobListStub;
-use crate::http::dto::node::{Node, NodeListStub};
-use crate::model::draft::JobDraft;
 use serde_json::Value;
+use tumen_admission::draft::JobDraft;
+use tumen_dto::alloc::{AllocListStub, Allocation};
+use tumen_dto::deployment::Deployment;
+use tumen_dto::eval::Evaluation;
+use tumen_dto::jobs::JobListStub;
+use tumen_dto::node::{Node, NodeListStub};
 
 /// The length of a UUID.
 const ID_LENGTH: usize = 36;

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use super::context::Ctx;
 use super::error::CommandError;
-use crate::model::text::decode_text;
+use tumen_model::text::decode_text;
 
 /// Reads a file, or standard input if the path is `-`.
 pub fn read(ctx: &mut Ctx, path: &str) -> std::io::Result<String> {

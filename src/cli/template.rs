@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use crate::gotemplate::{
+use tumen_gotemplate::{
     Absent, Budget, Functions, Limits, Syntax, Template, TemplateError, Value, print,
 };
 

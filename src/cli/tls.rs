@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::env::Conn;
-use crate::env::tls::{self, ClientConfig, Identity, RootCertStore};
+use tumen_env::Conn;
+use tumen_env::tls::{self, ClientConfig, Identity, RootCertStore};
 
 /// The flags for agents that speak TLS.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -73,7 +73,7 @@ impl TlsClient {
         let identity = match (&certificate, &key) {
             (Some(certificate), Some(key)) => {
                 let identity = Identity::read(certificate.as_ref(), key.as_ref());
-                Some(identity.map_err(|error| crate::model::error_chain(&error))?)
+                Some(identity.map_err(|error| tumen_model::error_chain(&error))?)
             }
             (None, None) => None,
             (Some(_), None) => return Err("-client-cert needs -client-key, too".to_owned()),
@@ -130,7 +130,7 @@ fn server_name(host: &str) -> Result<ServerName<'static>, String> {
 /// The given authorities, or else those that the system trusts.
 fn authorities(given: Vec<PathBuf>) -> Result<RootCertStore, String> {
     if !given.is_empty() {
-        return tls::authorities(&given).map_err(|error| crate::model::error_chain(&error));
+        return tls::authorities(&given).map_err(|error| tumen_model::error_chain(&error));
     }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

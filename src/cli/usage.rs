@@ -6,7 +6,7 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::error::CommandError;
-use crate::model::closest_match;
+use tumen_model::closest_match;
 
 /// The width of help texts.
 const WIDTH: usize = 90;
@@ -176,7 +176,7 @@ pub fn error(command: &Command, error: &clap::Error) -> CommandError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::cmd;
+    use crate::cmd;
 
     #[test]
     fn unsupported_commands_do_not_exist() {

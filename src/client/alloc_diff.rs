@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::model::{AllocId, Allocation, Index};
-use crate::rpc::api::ClientAllocs;
+use tumen_model::{AllocId, Allocation, Index};
+use tumen_rpc::api::ClientAllocs;
 
 /// A change that the client must make.
 #[derive(Clone, Debug, PartialEq)]

@@ -8,16 +8,16 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
-use crate::env::TaskSet as Tasks;
-use crate::env::alloc_fs::RootedPath;
-use crate::model::{
+use tumen_env::TaskSet as Tasks;
+use tumen_env::alloc_fs::RootedPath;
+use tumen_model::{
     AllocClientStatus, AllocId, AllocUpdate, AllocatedPort, Allocation, Index, Namespace, Timestamp,
 };
 
 use super::alloc_runner::{AllocCommand, AllocRunner, AllocState, ClientContext, INBOX_MAX};
 use super::disk_data::DataMove;
-use super::driver::KnownNetwork;
 use super::state_db::AllocRecord;
+use tumen_drivers::KnownNetwork;
 
 /// The runners of all allocations that have a directory on this node. Cloning shares them.
 #[derive(Clone)]

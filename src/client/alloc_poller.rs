@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::env::backoff::Backoff;
-use crate::model::{AllocClientStatus, Index, Node};
-use crate::rpc::api::{Api, Body, ClientAllocs, Query, QueryResponse, Read};
+use tumen_env::backoff::Backoff;
+use tumen_model::{AllocClientStatus, Index, Node};
+use tumen_rpc::api::{Api, Body, ClientAllocs, Query, QueryResponse, Read};
 
 use super::Identity;
 use super::alloc_diff::{self, AllocChange};

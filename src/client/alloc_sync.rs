@@ -12,11 +12,11 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::env::Env;
-use crate::env::backoff::Backoff;
-use crate::model::operation::{NodeCredentials, RegisterServices, SetServices};
-use crate::model::{AllocId, AllocUpdate, Level, ServiceHealth, ServiceRegistration};
-use crate::rpc::api::{Api, ApiError, Op};
+use tumen_env::Env;
+use tumen_env::backoff::Backoff;
+use tumen_model::operation::{NodeCredentials, RegisterServices, SetServices};
+use tumen_model::{AllocId, AllocUpdate, Level, ServiceHealth, ServiceRegistration};
+use tumen_rpc::api::{Api, ApiError, Op};
 
 use super::{Identity, call};
 

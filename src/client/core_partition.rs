@@ -7,9 +7,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::alloc_manager::AllocManager;
 use super::alloc_runner::AllocState;
-use super::driver::Drivers;
-use crate::env::Env;
-use crate::model::cores::CoreSet;
+use tumen_drivers::Drivers;
+use tumen_env::Env;
+use tumen_model::cores::CoreSet;
 
 /// How often the tasks are checked: a new one may run on any core until then.
 const INTERVAL: Duration = Duration::from_secs(3);

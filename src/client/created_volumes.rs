@@ -11,9 +11,9 @@ use uuid::Uuid;
 
 use super::fingerprint::NodeConfig;
 use super::state_db::StateDb;
-use crate::env::alloc_fs::{AllocFs, FsError, RootedPath, TreeEntry, TreeEntryKind};
-use crate::env::store::StoreError;
-use crate::model::volume::{CreatedVolume, HostVolume};
+use tumen_env::alloc_fs::{AllocFs, FsError, RootedPath, TreeEntry, TreeEntryKind};
+use tumen_env::store::StoreError;
+use tumen_model::volume::{CreatedVolume, HostVolume};
 
 /// The plugin that makes directories.
 const MKDIR: &str = "mkdir";

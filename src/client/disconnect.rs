@@ -11,9 +11,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::env::{Env, timeout};
-use crate::model::{AllocId, NodeId, Timestamp};
-use crate::rpc::api::{Api, Query, Read};
+use tumen_env::{Env, timeout};
+use tumen_model::{AllocId, NodeId, Timestamp};
+use tumen_rpc::api::{Api, Query, Read};
 
 use super::alloc_manager::AllocManager;
 use super::alloc_runner::AllocCommand;

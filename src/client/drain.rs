@@ -7,12 +7,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::env::backoff::Backoff;
-use crate::env::{Env, timeout};
-use crate::model::node::{DrainLimit, DrainSpec};
-use crate::model::operation::{DrainNode, SetNodeEligibility};
-use crate::model::{Eligibility, Index, Node, NodeId};
-use crate::rpc::api::{Api, ApiError, Body, Op, Query, QueryResponse, Read};
+use tumen_env::backoff::Backoff;
+use tumen_env::{Env, timeout};
+use tumen_model::node::{DrainLimit, DrainSpec};
+use tumen_model::operation::{DrainNode, SetNodeEligibility};
+use tumen_model::{Eligibility, Index, Node, NodeId};
+use tumen_rpc::api::{Api, ApiError, Body, Op, Query, QueryResponse, Read};
 
 use super::state_db::StateDb;
 use super::{Client, call};
@@ -131,7 +131,7 @@ impl EligibilityRestorer {
     }
 
     async fn restore(&mut self) -> Result<(), ApiError> {
-        let unreadable = |e: crate::env::store::StoreError| ApiError::Unavailable(e.to_string());
+        let unreadable = |e: tumen_env::store::StoreError| ApiError::Unavailable(e.to_string());
         if !self
             .state_db
             .drained_on_shutdown()

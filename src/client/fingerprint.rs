@@ -5,22 +5,22 @@ use std::net::SocketAddr;
 
 use sha2::{Digest, Sha256};
 
-use crate::env::host::{Gpu, HostFacts};
-use crate::model::Timestamp;
-use crate::model::cores::{self, CoreSet};
-use crate::model::device::NodeDevices;
-use crate::model::host_network::HostNetwork;
-use crate::model::node::{
+use tumen_env::host::{Gpu, HostFacts};
+use tumen_model::Timestamp;
+use tumen_model::cores::{self, CoreSet};
+use tumen_model::device::NodeDevices;
+use tumen_model::host_network::HostNetwork;
+use tumen_model::node::{
     DriverInfo, Eligibility, HTTPS_ATTRIBUTE, NUMA_ATTRIBUTE, Node, NodeNetwork, NodeReserved,
     NodeResources, NodeStatus,
 };
-use crate::model::resources::Amounts;
-use crate::model::traffic::EntryPoint;
-use crate::model::volume::HostVolume;
+use tumen_model::resources::Amounts;
+use tumen_model::traffic::EntryPoint;
+use tumen_model::volume::HostVolume;
 
-use super::driver::DriverFingerprint;
 use super::identity::Identity;
 use super::node_meta::Meta;
+use tumen_drivers::DriverFingerprint;
 
 /// The Nomad version that this program is compatible with, for constraints.
 pub const COMPATIBLE_VERSION: &str = "2.0.6";
@@ -338,7 +338,7 @@ pub fn differs(old: &Node, new: &Node) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::NodeId;
+    use tumen_model::NodeId;
     use uuid::Uuid;
 
     fn config(name: &str) -> NodeConfig {

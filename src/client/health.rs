@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use crate::model::Timestamp;
-use crate::model::job::{HealthCheck, TaskGroup};
+use tumen_model::Timestamp;
+use tumen_model::job::{HealthCheck, TaskGroup};
 
 /// The rule for the allocations of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::model::Timestamp;
+use tumen_model::Timestamp;
 
 /// How many changes are reported at once, after a time without any.
 const BURST: u32 = 5;

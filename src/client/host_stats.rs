@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::env::Env;
-use crate::env::host::{DiskUsage, HostUsage};
-use crate::model::Timestamp;
-use crate::rpc::node::{CpuStats, DiskStats, HostStats};
+use tumen_env::Env;
+use tumen_env::host::{DiskUsage, HostUsage};
+use tumen_model::Timestamp;
+use tumen_rpc::node::{CpuStats, DiskStats, HostStats};
 
 /// Computes CPU usage since the previous call; the first call covers the time since boot.
 pub struct HostStatsCollector {

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use uuid::Uuid;
 
-use crate::env::Env;
-use crate::env::atomic_file::{self, AtomicFileError, Magic};
-use crate::model::NodeId;
+use tumen_env::Env;
+use tumen_env::atomic_file::{self, AtomicFileError, Magic};
+use tumen_model::NodeId;
 
 const MAGIC: Magic = *b"TNod";
 

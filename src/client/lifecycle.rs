@@ -4,8 +4,8 @@
 //! then poststart tasks. When the main tasks are dead the sidecars are stopped, and poststop tasks
 //! run last. A failed task stops its siblings, and so does a dead leader.
 
-use crate::model::job::{LifecycleHook, Task, TaskGroup};
-use crate::model::{SmallMap, TaskPhase, TaskState};
+use tumen_model::job::{LifecycleHook, Task, TaskGroup};
+use tumen_model::{SmallMap, TaskPhase, TaskState};
 
 /// A step for one task.
 #[derive(Clone, Debug, PartialEq, Eq)]

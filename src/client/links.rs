@@ -3,8 +3,8 @@
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-use super::driver::TaskDirs;
-use crate::env::alloc_fs::{AllocFs, FsError, RootedPath};
+use tumen_drivers::TaskDirs;
+use tumen_env::alloc_fs::{AllocFs, FsError, RootedPath};
 
 /// What only the agent reads and writes, in the directory of each task.
 pub(super) const PRIVATE: &str = "private";
@@ -68,8 +68,8 @@ fn check(dirs: &TaskDirs, asked: &RootedPath, found: RootedPath) -> Result<Roote
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::alloc_fs::NewFile;
-    use crate::env::real::RealAllocFs;
+    use tumen_env::alloc_fs::NewFile;
+    use tumen_env::real::RealAllocFs;
 
     /// The links stand for those of a task that was taken over. CVE-2024-1329 was such a hole.
     #[tokio::test]

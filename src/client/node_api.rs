@@ -10,10 +10,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
-use crate::env::alloc_fs::{self, FsError, RootedPath};
-use crate::model::error_chain;
-use crate::model::{AllocId, Allocation, TaskPhase, Timestamp};
-use crate::rpc::node::{
+use tumen_env::alloc_fs::{self, FsError, RootedPath};
+use tumen_model::error_chain;
+use tumen_model::{AllocId, Allocation, TaskPhase, Timestamp};
+use tumen_rpc::node::{
     AllocStats, ExecOpen, ExecStream, FileInfo, FrameStream, HostStats, NodeApi, NodeError,
     NodeRequest, NodeResponse, StreamOpen,
 };
@@ -21,9 +21,9 @@ use crate::rpc::node::{
 use super::Client;
 use super::alloc_runner::{AllocCommand, AllocState, CommandReply};
 use super::created_volumes::VolumeError;
-use super::driver::{Driver, DriverError, ExecRequest};
-use super::logs::{LogReader, Output, stream_file, stream_logs};
 use super::node_meta::MetaError;
+use tumen_drivers::logs::{LogReader, Output, stream_file, stream_logs};
+use tumen_drivers::{Driver, DriverError, ExecRequest};
 
 /// The maximum size of one read.
 const READ_MAX: usize = 64 << 20;

@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::env::Env;
-use crate::env::backoff::Backoff;
-use crate::env::store::StoreError;
-use crate::model::operation::NodeCredentials;
-use crate::model::{Jwt, Timestamp};
-use crate::rpc::api::{Api, Body, Query, Read};
-use crate::rpc::node::NodeError;
+use tumen_env::Env;
+use tumen_env::backoff::Backoff;
+use tumen_env::store::StoreError;
+use tumen_model::operation::NodeCredentials;
+use tumen_model::{Jwt, Timestamp};
+use tumen_rpc::api::{Api, Body, Query, Read};
+use tumen_rpc::node::NodeError;
 
 use super::Identity;
 use super::state_db::StateDb;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 
 use super::state_db::StateDb;
-use crate::env::store::StoreError;
+use tumen_env::store::StoreError;
 
 /// Metadata by key.
 pub type Meta = BTreeMap<String, String>;

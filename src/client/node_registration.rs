@@ -8,20 +8,20 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::env::Env;
-use crate::env::store::StoreError;
-use crate::model::node::{GOSSIP_TRANSPORT_ATTRIBUTE, GossipTransport};
-use crate::model::{Caller, Jwt, Node, Timestamp};
-use crate::rpc::api::{Api, ApiError, Op};
+use tumen_env::Env;
+use tumen_env::store::StoreError;
+use tumen_model::node::{GOSSIP_TRANSPORT_ATTRIBUTE, GossipTransport};
+use tumen_model::{Caller, Jwt, Node, Timestamp};
+use tumen_rpc::api::{Api, ApiError, Op};
 
 use super::created_volumes::CreatedVolumes;
-use super::driver::Drivers;
-use super::network::Networks;
 use super::node_identity::NodeIdentity;
 use super::node_meta::NodeMeta;
 use super::state_db::StateDb;
 use super::vault::VaultAttributes;
 use super::{Config, Identity, call_as, fingerprint};
+use tumen_drivers::Drivers;
+use tumen_drivers::network::Networks;
 
 /// How often the fingerprint is taken.
 const FINGERPRINT_INTERVAL: Duration = Duration::from_secs(30);
@@ -246,8 +246,8 @@ pub(super) async fn fingerprint_node(
 
 #[cfg(test)]
 mod tests {
-    use crate::client::tests::config;
-    use crate::env::sim::SimStore;
+    use crate::tests::config;
+    use tumen_env::sim::SimStore;
 
     use super::*;
 

@@ -1,14 +1,14 @@
-//! Lists the types that this layer stores with postcard; see `released_types`.
+//! Lists the types that this crate stores with postcard; see `tests/released`.
 
 use super::node_meta::DynamicMeta;
 use super::state_db::AllocRecord;
 use super::task_state::TaskExit;
 use super::task_templates::SavedFile;
-use crate::type_tracer::Tracer;
+use tumen_model::level::Roots;
 
-pub(crate) fn trace(tracer: &mut Tracer) {
-    tracer.root::<AllocRecord>("client journal allocation");
-    tracer.root::<(i64, TaskExit)>("client journal task exit");
-    tracer.root::<DynamicMeta>("client journal metadata");
-    tracer.root::<Vec<Option<SavedFile>>>("client journal templates");
+pub fn list(roots: &mut impl Roots) {
+    roots.root::<AllocRecord>("client journal allocation");
+    roots.root::<(i64, TaskExit)>("client journal task exit");
+    roots.root::<DynamicMeta>("client journal metadata");
+    roots.root::<Vec<Option<SavedFile>>>("client journal templates");
 }

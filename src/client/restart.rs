@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Timestamp;
-use crate::model::duration;
-use crate::model::job::{JobType, RestartMode, RestartPolicy};
+use tumen_model::Timestamp;
+use tumen_model::duration;
+use tumen_model::job::{JobType, RestartMode, RestartPolicy};
 
 /// Random extra delay, as a share of the delay, so that tasks do not restart all at once.
 const JITTER: f64 = 0.25;

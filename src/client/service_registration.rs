@@ -4,13 +4,13 @@
 
 use std::net::IpAddr;
 
-use crate::model::service::{
+use tumen_model::service::{
     AddressMode, Check, CheckKind, ScriptCheck, Service, ServiceHealth, ServiceRegistration,
 };
-use crate::model::{AllocatedPort, Allocation, Node, TaskGroup};
+use tumen_model::{AllocatedPort, Allocation, Node, TaskGroup};
 
-use super::driver::SharedNetwork;
-use super::task_env::TaskEnv;
+use tumen_drivers::SharedNetwork;
+use tumen_drivers::task_env::TaskEnv;
 
 /// Where the ports of an allocation can be reached.
 pub struct Addresses<'a> {

@@ -1,7 +1,7 @@
 //! The client's state on disk: its allocations and the driver handles of their tasks.
 //!
 //! One record per allocation in the agent's [`Store`], under `client/alloc/<id>`, with its
-//! [`Level`](crate::model::Level). A record that cannot be read is skipped with an error in the log. The servers
+//! [`Level`](tumen_model::Level). A record that cannot be read is skipped with an error in the log. The servers
 //! still know which allocations should run, and the drivers find their processes.
 //!
 //! `client/exit/<id>/<task>` holds how the last run of a task ended: see
@@ -13,19 +13,19 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::env::Store;
-use crate::env::store::{Batch, StoreError};
-use crate::model::failpoints::Failpoint;
-use crate::model::level::{DecodeError, decode_tagged, encode_tagged};
-use crate::model::volume::CreatedVolume;
-use crate::model::{AllocId, Allocation, Index, SmallMap, TaskPhase, TaskState, Timestamp};
+use tumen_env::Store;
+use tumen_env::store::{Batch, StoreError};
+use tumen_model::failpoints::Failpoint;
+use tumen_model::level::{DecodeError, decode_tagged, encode_tagged};
+use tumen_model::volume::CreatedVolume;
+use tumen_model::{AllocId, Allocation, Index, SmallMap, TaskPhase, TaskState, Timestamp};
 
-use super::driver::TaskHandle;
 use super::node_identity::SavedIdentity;
 use super::node_meta::DynamicMeta;
 use super::task_state::{SavedTaskState, TaskExit};
 use super::task_templates::SavedFile;
 use super::vault::VaultAttributes;
+use tumen_drivers::TaskHandle;
 
 const ALLOCS: &[u8] = b"client/alloc/";
 const EXITS: &[u8] = b"client/exit/";
@@ -378,13 +378,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_record_of_a_newer_program_is_an_error() {
-        let stores = crate::env::Env::sim(1).stores;
+        let stores = tumen_env::Env::sim(1).stores;
         let store = stores.open("/store".as_ref()).await.unwrap();
         let mut batch = Batch::new();
         batch.put("client/alloc/x", [99, 0]);
         store.commit(batch).await.unwrap();
         let error = StateDb::new(store).allocs().await.unwrap_err();
-        let text = crate::model::error_chain(&error);
+        let text = tumen_model::error_chain(&error);
         assert!(text.contains("format level 99"), "{text}");
     }
 }

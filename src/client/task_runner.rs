@@ -20,21 +20,21 @@ use futures_util::future::{BoxFuture, pending};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::env::Env;
-use crate::env::alloc_fs::AllocFs;
-use crate::model::job::Task;
-use crate::model::{Allocation, Node, TaskEvent, Timestamp};
+use tumen_env::Env;
+use tumen_env::alloc_fs::AllocFs;
+use tumen_model::job::Task;
+use tumen_model::{Allocation, Node, TaskEvent, Timestamp};
 
 use super::artifact::ArtifactOptions;
-use super::driver::{
-    Driver, DriverError, DriverEvent, EventSink, KnownNetwork, TaskDirs, TaskHandle,
-};
-use super::network::Networks;
 use super::state_db::{StateDb, TaskRecord};
 use super::task_state::{Effect, Input, TaskExit, TaskStateMachine};
 use super::task_templates::{TaskReads, TaskTemplates};
-pub use api_socket::{API_SOCKET, ApiSocket};
+pub use api_socket::ApiSocket;
 use setup::TaskSetup;
+use tumen_drivers::network::Networks;
+use tumen_drivers::{
+    Driver, DriverError, DriverEvent, EventSink, KnownNetwork, TaskDirs, TaskHandle,
+};
 
 /// A command for a task runner.
 #[derive(Debug)]

@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::job::{JobType, RestartPolicy};
-use crate::model::{TaskEvent, TaskPhase, TaskState, Timestamp, duration};
+use tumen_model::job::{JobType, RestartPolicy};
+use tumen_model::{TaskEvent, TaskPhase, TaskState, Timestamp, duration};
 
 use super::restart::{Decision, RestartTracker, RunOutcome};
 

@@ -21,27 +21,27 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::artifact::ArtifactOptions;
-use super::driver::mock::MockDriver;
-use super::driver::{Driver, Drivers};
 use super::fingerprint::NodeConfig;
 use super::{Client, Config, Dependencies, Identity, TemplateConfig};
-use crate::env::sim::{SimAllocFs, SimStore};
-use crate::env::store::Batch;
-use crate::env::{Env, Store, timeout};
-use crate::model::canonicalize::CanonicalDefaults;
-use crate::model::draft::JobDraft;
-use crate::model::job::{Disconnect, Lifecycle, LifecycleHook, ReconcileChoice};
-use crate::model::node::{GossipTransport, NodeReserved};
-use crate::model::service::{AddressMode, Check, CheckKind, CheckThresholds, OnUpdate};
-use crate::model::{
+use tumen_admission::canonicalize::CanonicalDefaults;
+use tumen_admission::draft::JobDraft;
+use tumen_drivers::mock::MockDriver;
+use tumen_drivers::{Driver, Drivers};
+use tumen_env::sim::{SimAllocFs, SimStore};
+use tumen_env::store::Batch;
+use tumen_env::{Env, Store, timeout};
+use tumen_model::job::{Disconnect, Lifecycle, LifecycleHook, ReconcileChoice};
+use tumen_model::node::{GossipTransport, NodeReserved};
+use tumen_model::service::{AddressMode, Check, CheckKind, CheckThresholds, OnUpdate};
+use tumen_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, AllocUpdate, Allocation, DeploymentHealth,
     DeploymentId, DesiredTransition, EvalId, Job, Level, NodeId, ServiceHealth,
     ServiceRegistration, SmallMap, TaskPhase, Timestamp, Variable,
 };
-use crate::rpc::api::{
+use tumen_rpc::api::{
     Api, ApiError, Body, Call, CallResponse, ClientAllocs, Op, Query, QueryResponse, Read,
 };
-use crate::rpc::node::{
+use tumen_rpc::node::{
     CheckStatus, NodeApi, NodeError, NodeRequest, NodeResponse, Nodes, StreamOpen, StreamOrigin,
 };
 
@@ -67,7 +67,7 @@ struct ServerState {
     /// Allocations of other nodes.
     others: BTreeMap<AllocId, Arc<Allocation>>,
     variables: BTreeMap<String, Arc<Variable>>,
-    node: Option<crate::model::Node>,
+    node: Option<tumen_model::Node>,
 }
 
 impl ServerState {
@@ -212,17 +212,17 @@ impl Nodes for OtherNode {
     fn agent_log(
         &self,
         _: std::net::SocketAddr,
-        _: crate::rpc::LogOpen,
-    ) -> BoxFuture<'_, Result<crate::rpc::node::FrameStream, crate::rpc::NodeError>> {
-        Box::pin(async { Err(crate::rpc::NodeError::NoPath) })
+        _: tumen_rpc::LogOpen,
+    ) -> BoxFuture<'_, Result<tumen_rpc::node::FrameStream, tumen_rpc::NodeError>> {
+        Box::pin(async { Err(tumen_rpc::NodeError::NoPath) })
     }
 
     fn inspect(
         &self,
         _: std::net::SocketAddr,
-        _: crate::rpc::InspectionOpen,
-    ) -> BoxFuture<'_, Result<crate::rpc::node::FrameStream, crate::rpc::NodeError>> {
-        Box::pin(async { Err(crate::rpc::NodeError::NoPath) })
+        _: tumen_rpc::InspectionOpen,
+    ) -> BoxFuture<'_, Result<tumen_rpc::node::FrameStream, tumen_rpc::NodeError>> {
+        Box::pin(async { Err(tumen_rpc::NodeError::NoPath) })
     }
 
     fn node(&self, _id: NodeId, _rpc_addr: std::net::SocketAddr) -> Arc<dyn NodeApi> {
@@ -287,7 +287,7 @@ impl TestNode {
                 secret: Uuid::nil(),
             },
             gossip_transport: self.gossip_transport.subscribe(),
-            task_sockets: crate::rpc::task_sockets().0,
+            task_sockets: tumen_rpc::task_sockets().0,
             host_networks: None,
         };
         let client = Client::start(config(), dependencies, token.clone()).await;

@@ -1,11 +1,11 @@
 //! Collects what the ingress and the sidecar proxies of this node have counted.
 
 use super::Client;
-use crate::env::alloc_fs::RootedPath;
-use crate::env::metrics::Observed;
-use crate::model::AllocId;
-use crate::model::connect::{MeshService, proxy_config};
-use crate::model::traffic::{self, PeerTraffic, RouteId, RouteTraffic};
+use tumen_env::alloc_fs::RootedPath;
+use tumen_env::metrics::Observed;
+use tumen_model::AllocId;
+use tumen_model::connect::{MeshService, proxy_config};
+use tumen_model::traffic::{self, PeerTraffic, RouteId, RouteTraffic};
 
 /// How much of a proxy's file is read: thousands of services.
 const FILE_MAX: usize = 1 << 20;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 
 use super::Client;
-use crate::env::timeout;
-use crate::model::AllocId;
-use crate::model::usage::{self, INTERVAL_S, KEPT_S, Sample};
+use tumen_env::timeout;
+use tumen_model::AllocId;
+use tumen_model::usage::{self, INTERVAL_S, KEPT_S, Sample};
 
 /// How many allocations are measured at once.
 const CONCURRENT: usize = 16;

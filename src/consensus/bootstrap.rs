@@ -40,14 +40,12 @@ use super::{
     types::{Peer, ServerId},
     wire,
 };
-use crate::{
-    env::{
-        Env,
-        atomic_file::{self, AtomicFileError, Magic},
-    },
-    model::Members,
-    rpc::ConnKind,
+use tumen_env::{
+    Env,
+    atomic_file::{self, AtomicFileError, Magic},
 };
+use tumen_model::Members;
+use tumen_rpc::ConnKind;
 
 /// The file with the prepared plan, in the Raft directory.
 const FILE: &str = "promise";

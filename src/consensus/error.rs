@@ -12,8 +12,8 @@ use super::{
     log::LogError,
     types::{Peer, ServerId, TypeConfig},
 };
-use crate::env::atomic_file::AtomicFileError;
-use crate::model::Level;
+use tumen_env::atomic_file::AtomicFileError;
+use tumen_model::Level;
 
 /// The leader's id and address.
 #[derive(Clone, Debug, PartialEq, Eq)]

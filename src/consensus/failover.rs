@@ -21,7 +21,7 @@ use super::{
     messages::PeerRequest,
     types::{Peer, ServerId, Vote},
 };
-use crate::rpc::ConnKind;
+use tumen_rpc::ConnKind;
 
 /// The timeout of a ping to the leader.
 const PING_TIMEOUT: Duration = Duration::from_millis(400);

@@ -16,11 +16,11 @@ use super::{
     types::ServerId,
     wire::{self, WireError},
 };
-use crate::env::{
+use tumen_env::{
     Env,
     disk::{read_all, replace},
 };
-use crate::model::level::{DecodeError, UnknownLevel};
+use tumen_model::level::{DecodeError, UnknownLevel};
 
 const FILE: &str = "identity";
 

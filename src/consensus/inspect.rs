@@ -14,8 +14,8 @@ use super::log::{LogConfig, LogStore};
 use super::recovery::{RecoveryError, failed, peers_of, replay};
 use super::snapshot::SnapshotFiles;
 use super::types::{LogId, Payload, Peer, ServerId};
-use crate::env::Env;
-use crate::state::{Command, State};
+use tumen_env::Env;
+use tumen_state::{Command, State};
 
 /// What a Raft directory contains. An index of 0 stands for none.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::{Instant as _, async_runtime::WatchReceiver};
 
 use super::Consensus;
-use crate::model::Timestamp;
+use tumen_model::Timestamp;
 
 impl Consensus {
     /// The time since the last contact with the leader; zero on a leader that a majority confirms.

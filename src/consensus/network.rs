@@ -33,7 +33,7 @@ use super::{
     types::{LeaderId, LogId, Peer, ServerId, TypeConfig, Vote},
     wire::{self, WireEntry, WireError},
 };
-use crate::rpc::{CallError, ConnKind, Pool};
+use tumen_rpc::{CallError, ConnKind, Pool};
 
 /// The size of the chunks that a snapshot is sent in.
 const CHUNK_BYTES: usize = 1 << 20;

@@ -29,14 +29,12 @@ use super::{
     start::lock,
     types::{LogId, Membership, Payload, Peer, ServerId, SnapshotMeta, StoredMembership},
 };
-use crate::{
-    env::{
-        Env,
-        atomic_file::AtomicFileError,
-        disk::{read_all, replace},
-    },
-    state::{RestoreError, State},
+use tumen_env::{
+    Env,
+    atomic_file::AtomicFileError,
+    disk::{read_all, replace},
 };
+use tumen_state::{RestoreError, State};
 
 /// An upper bound for the number of entries that the survivor can lack.
 const INDEX_GAP: u64 = 1_000_000;

@@ -29,11 +29,9 @@ use super::{
     types::{Entry, LogId, Raft, ServerId, TypeConfig, Vote},
     wire::{self, WireEntry, WireLogId, WireVote},
 };
-use crate::{
-    env::Env,
-    rpc::{Reject, Request, Service},
-    state::State,
-};
+use tumen_env::Env;
+use tumen_rpc::{Reject, Request, Service};
+use tumen_state::State;
 
 /// The service behind `ConnKind::Raft` and `ConnKind::Snapshot`.
 pub(super) struct PeerService {

@@ -19,11 +19,11 @@ use super::{
     types::{LogId, SnapshotMeta, StoredMembership},
     wire::{self, WireError, WireLogId, WireStoredMembership},
 };
-use crate::env::{
+use tumen_env::{
     Env,
     disk::{read_all, replace},
 };
-use crate::state::{RestoreError, State};
+use tumen_state::{RestoreError, State};
 
 const MAGIC: [u8; 8] = *b"TUMNSNP\x01";
 const SECTION_BYTES: usize = 1 << 20;
@@ -228,7 +228,7 @@ impl SnapshotFiles {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::types::{LeaderId, Membership, Peer, ServerId};
+    use crate::types::{LeaderId, Membership, Peer, ServerId};
     use std::collections::{BTreeMap, BTreeSet};
 
     fn meta(index: u64) -> SnapshotMeta {
@@ -274,7 +274,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn two_files_are_kept_and_the_newest_undamaged_one_is_used() {
-        let world = crate::env::sim::SimWorld::new(1);
+        let world = tumen_env::sim::SimWorld::new(1);
         let env = world.env("a");
         let dir = PathBuf::from("/raft");
         env.disk.create_dir_all(&dir).await.unwrap();

@@ -6,7 +6,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio_util::sync::CancellationToken;
 
 use super::Inner;
-use crate::env::Env;
+use tumen_env::Env;
 
 /// How often the policy is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

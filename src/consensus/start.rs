@@ -30,12 +30,10 @@ use super::{
     timing::Timing,
     types::{Peer, Raft, Runtime},
 };
-use crate::{
-    env::{Env, TaskSet, disk::DiskLock},
-    model::failpoints::Failpoint,
-    rpc::Pool,
-    state::Store,
-};
+use tumen_env::{Env, TaskSet, disk::DiskLock};
+use tumen_model::failpoints::Failpoint;
+use tumen_rpc::Pool;
+use tumen_state::Store;
 
 /// The configuration for [`Consensus::start`].
 pub struct Config {

@@ -1,7 +1,7 @@
 //! The Raft state machine: the replicated state in memory, and its snapshots on disk.
 //!
 //! **Owns** the last applied log id and the membership at that point. **Does not** validate commands:
-//! that is [`state`](crate::state).
+//! that is [`state`](tumen_state).
 //!
 //! At start, openraft installs the newest snapshot and applies the committed entries after it.
 
@@ -19,7 +19,7 @@ use super::{
     snapshot::{self, SnapshotFiles},
     types::{LeaderId, LogId, Payload, Peer, ServerId, SnapshotMeta, StoredMembership, TypeConfig},
 };
-use crate::state::{Snapshot as StateSnapshot, State, Store};
+use tumen_state::{Snapshot as StateSnapshot, State, Store};
 
 type RaftSnapshot = Snapshot<LeaderId, ServerId, Peer, Bytes>;
 

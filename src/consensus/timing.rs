@@ -14,7 +14,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::runtime::Slowdown;
-use crate::env::{Env, disk::Open};
+use tumen_env::{Env, disk::Open};
 
 /// How many syncs are measured.
 const SYNCS: usize = 20;
@@ -184,7 +184,7 @@ impl Timing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::sim::SimWorld;
+    use tumen_env::sim::SimWorld;
 
     #[test]
     fn timers_follow_the_round_trip() {

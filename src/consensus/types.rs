@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::model::level::{DecodeError, EncodeError};
-use crate::state::{Applied, Command};
+use tumen_model::level::{DecodeError, EncodeError};
+use tumen_state::{Applied, Command};
 
 /// The id of a server, for the life of its Raft directory. A server whose directory was wiped gets
 /// a new one.
@@ -112,14 +112,14 @@ impl fmt::Display for Proposal {
 pub(super) type Response = Option<Applied>;
 
 /// openraft's runtime. The seed of its random numbers (election timeouts) is drawn from
-/// [`Entropy`](crate::env::Entropy) when the server starts.
+/// [`Entropy`](tumen_env::Entropy) when the server starts.
 pub(super) type Runtime = DeterministicRng<super::runtime::Tokio>;
 
 mod config {
     use super::{Peer, Proposal, Response, Runtime, ServerId};
 
     openraft::declare_raft_types!(
-        pub(in crate::consensus) TypeConfig:
+        pub(crate) TypeConfig:
             D = Proposal,
             R = Response,
             NodeId = ServerId,

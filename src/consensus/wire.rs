@@ -1,5 +1,5 @@
 //! The encoding of openraft's values for the disk and for other servers, each with its
-//! [`Level`](crate::model::Level).
+//! [`Level`](tumen_model::Level).
 //!
 //! openraft's own serde formats change between its releases, so none of them is ever written.
 
@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::types::{
     Entry, LeaderId, LogId, Membership, Payload, Peer, Proposal, ServerId, StoredMembership, Vote,
 };
-use crate::model::level::{self, DecodeError, EncodeError};
+use tumen_model::level::{self, DecodeError, EncodeError};
 
 /// Why a value could not be encoded or decoded.
 #[derive(Debug, thiserror::Error)]

@@ -102,7 +102,7 @@ fn decode(bytes: Bytes, magic: Magic) -> Result<Bytes, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::{Env, disk::Open};
+    use crate::{Env, disk::Open};
 
     const MAGIC: Magic = *b"TST1";
 

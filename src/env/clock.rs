@@ -115,7 +115,7 @@ async fn bounded<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use crate::Env;
     use futures_util::FutureExt;
 
     #[tokio::test(start_paused = true)]
@@ -141,7 +141,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_clock_step_is_followed_after_ten_minutes() {
         const HOUR: i64 = 3_600_000_000_000;
-        let world = crate::env::sim::SimWorld::new(1);
+        let world = crate::sim::SimWorld::new(1);
         let clock = world.clock("a");
         let steady = SteadyClock::new(clock.clone());
         let off = async |minutes: u64| {

@@ -103,7 +103,7 @@ pub async fn replace(disk: &dyn Disk, path: &Path, bytes: Bytes) -> io::Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::{real::RealDisk, sim::SimDisk};
+    use crate::{real::RealDisk, sim::SimDisk};
 
     /// The contract that every implementation fulfils.
     async fn suite(disk: &dyn Disk, root: &Path) {

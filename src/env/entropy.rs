@@ -43,7 +43,7 @@ pub trait Entropy: Send + Sync {
 
 #[cfg(test)]
 mod tests {
-    use crate::env::Env;
+    use crate::Env;
 
     #[test]
     fn range_returns_all_numbers_in_the_range_and_no_others() {

@@ -199,7 +199,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
-    use crate::env::Listener;
+    use crate::Listener;
 
     /// Answers one request after the other; returns what was requested.
     async fn serve(listener: Box<dyn Listener>, responses: &[&str]) -> Vec<String> {

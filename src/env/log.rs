@@ -25,8 +25,8 @@ use tracing_subscriber::{
     layer::{Context, SubscriberExt},
 };
 
-use crate::env::Clock;
-use crate::model::error_chain;
+use crate::Clock;
+use tumen_model::error_chain;
 
 /// The number of past lines that a new subscription receives.
 pub const LINES_KEPT: usize = 512;
@@ -417,7 +417,7 @@ impl<S: Subscriber> Layer<S> for LogLayer {
 
 /// The component of a target, which is either a plain name or the path of a module.
 fn component(target: &str) -> String {
-    let inner = target.strip_prefix("tumen::").unwrap_or(target);
+    let inner = target.strip_prefix("tumen_").unwrap_or(target);
     inner.replace("::", ".")
 }
 
@@ -453,7 +453,7 @@ impl LogLine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use crate::Env;
 
     /// A writer that a test can read.
     #[derive(Clone, Default)]

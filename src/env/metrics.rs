@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::env::Clock;
+use crate::Clock;
 
 /// The aggregation interval.
 pub const INTERVAL: Duration = Duration::from_secs(10);
@@ -292,7 +292,7 @@ fn observe(series: &mut BTreeMap<Key, Values>, now: Instant) -> Vec<Observed> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use crate::Env;
 
     #[tokio::test(start_paused = true)]
     async fn a_new_interval_does_not_reset_the_total() {

@@ -45,7 +45,7 @@ struct State {
 }
 
 /// Spawns a task in the process of the calling task.
-pub(crate) fn start<F>(future: F) -> JoinHandle<F::Output>
+pub fn start<F>(future: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send> + Send + 'static,
 {

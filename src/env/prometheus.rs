@@ -82,7 +82,7 @@ fn sanitize(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use crate::Env;
 
     #[test]
     fn the_text_format_has_one_type_line_per_metric() {

@@ -181,7 +181,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::env::spawn;
+    use crate::spawn;
 
     #[tokio::test]
     async fn a_task_is_listed_until_it_ends() {

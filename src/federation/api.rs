@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::wire::{RegionRequest, RegionResponse};
 use super::{Federation, NoPath, REQUEST_TIMEOUT};
-use crate::rpc::{ApiError, Call, CallError, CallResponse, Query, QueryResponse};
+use tumen_rpc::{ApiError, Call, CallError, CallResponse, Query, QueryResponse};
 
 impl From<NoPath> for ApiError {
     fn from(error: NoPath) -> Self {

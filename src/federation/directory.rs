@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::wire::Report;
 use super::{NoPath, can_federate, live};
-use crate::model::{Member, MemberStatus};
+use tumen_model::{Member, MemberStatus};
 
 /// The maximum numbers of regions, and of servers in each. Further ones are ignored.
 const REGIONS_MAX: usize = 256;
@@ -189,14 +189,14 @@ fn clusters<'a>(servers: impl IntoIterator<Item = &'a Member>) -> BTreeSet<Uuid>
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::model::{Level, MemberRecord, ServerRole};
+    use tumen_model::{Level, MemberRecord, ServerRole};
 
     fn addr(number: u8) -> SocketAddr {
         SocketAddr::from(([10, 0, 0, number], 4647))
     }
 
     /// Servers 10 to 19 are one cluster, 20 to 29 another one, and so on.
-    pub(in crate::federation) fn server(region: &str, number: u8) -> Member {
+    pub(crate) fn server(region: &str, number: u8) -> Member {
         let record = MemberRecord {
             id: Uuid::from_u128(number.into()),
             name: format!("s{number}"),

@@ -10,9 +10,9 @@ use futures_util::future::{join_all, select_ok};
 
 use super::wire::{RegionRequest, RegionResponse, Report};
 use super::{Federation, REQUEST_TIMEOUT};
-use crate::env::Store;
-use crate::env::store::{Batch, StoreError};
-use crate::model::{MemberRecord, level};
+use tumen_env::Store;
+use tumen_env::store::{Batch, StoreError};
+use tumen_model::{MemberRecord, level};
 
 /// The key of the saved servers in the agent's store.
 pub const SAVED_REGIONS_KEY: &[u8] = b"regions";

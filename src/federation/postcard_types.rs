@@ -1,13 +1,13 @@
-//! Lists the types that this layer sends and stores with postcard; see `released_types`.
+//! Lists the types that this crate sends and stores with postcard; see `tests/released`.
 
 use super::wire::{RegionRequest, RegionResponse, TunnelOpen, TunnelOpened};
-use crate::model::MemberRecord;
-use crate::type_tracer::Tracer;
+use tumen_model::MemberRecord;
+use tumen_model::level::Roots;
 
-pub(crate) fn trace(tracer: &mut Tracer) {
-    tracer.root::<RegionRequest>("federation request");
-    tracer.root::<RegionResponse>("federation response");
-    tracer.root::<TunnelOpen>("federation tunnel request");
-    tracer.root::<TunnelOpened>("federation tunnel response");
-    tracer.root::<Vec<MemberRecord>>("saved servers of other regions");
+pub fn list(roots: &mut impl Roots) {
+    roots.root::<RegionRequest>("federation request");
+    roots.root::<RegionResponse>("federation response");
+    roots.root::<TunnelOpen>("federation tunnel request");
+    roots.root::<TunnelOpened>("federation tunnel response");
+    roots.root::<Vec<MemberRecord>>("saved servers of other regions");
 }

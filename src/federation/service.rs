@@ -9,10 +9,10 @@ use futures_util::future::BoxFuture;
 use super::Federation;
 use super::tunnel::TunnelSender;
 use super::wire::{RegionRequest, RegionResponse};
-use crate::model::{Caller, error_chain};
-use crate::rpc::handshake::Connection;
-use crate::rpc::services::{decode, encode};
-use crate::rpc::{
+use tumen_model::{Caller, error_chain};
+use tumen_rpc::handshake::Connection;
+use tumen_rpc::services::{decode, encode};
+use tumen_rpc::{
     AgentApi, Api, Call, Op, PeerRole, Query, Read, Reject, Request, Service, TunnelService,
 };
 

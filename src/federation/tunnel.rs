@@ -16,10 +16,10 @@ use tokio::sync::{Mutex, mpsc};
 
 use super::wire::{TunnelOpen, TunnelOpened};
 use super::{Federation, NoPath, REQUEST_TIMEOUT};
-use crate::env::{Conn, Listener, timeout};
-use crate::model::error_chain;
-use crate::rpc::handshake::{Connection, HandshakeError};
-use crate::rpc::{ConnKind, PeerRole};
+use tumen_env::{Conn, Listener, timeout};
+use tumen_model::error_chain;
+use tumen_rpc::handshake::{Connection, HandshakeError};
+use tumen_rpc::{ConnKind, PeerRole};
 
 /// How many tunnels may wait for the HTTP server to accept them.
 const BACKLOG: usize = 64;
@@ -160,8 +160,8 @@ mod tests {
 
     use super::super::directory::tests::server;
     use super::*;
-    use crate::env::sim::SimWorld;
-    use crate::rpc::{ClusterToken, Pool, handshake};
+    use tumen_env::sim::SimWorld;
+    use tumen_rpc::{ClusterToken, Pool, handshake};
 
     /// Whether a server of `us` hands the tunnel of such a peer to its HTTP server.
     async fn is_served(role: PeerRole, region: &str, from_client: bool) -> bool {

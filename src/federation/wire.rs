@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::NoPath;
-use crate::model::Member;
-use crate::rpc::{ApiError, Call, CallResponse, Query, QueryResponse};
+use tumen_model::Member;
+use tumen_rpc::{ApiError, Call, CallResponse, Query, QueryResponse};
 
 /// A request to a server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

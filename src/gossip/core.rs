@@ -31,10 +31,8 @@ use super::{
     records::{MemberEntry, Presence, RecordError, Records},
     swim::{self, Effects, Header, ScheduledTimer, Swim, config},
 };
-use crate::{
-    env::{Entropy, Env, Metrics},
-    model::{MemberRecord, Members},
-};
+use tumen_env::{Entropy, Env, Metrics};
+use tumen_model::{MemberRecord, Members};
 
 /// How often [`Core::maintain`] runs.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);

@@ -17,10 +17,8 @@ use super::{
     swim::{DATAGRAM_MAX, REGION_PREFIX},
     tcp,
 };
-use crate::{
-    env::{Datagram, Env, Listener, TaskSet},
-    model::{MemberStatus, Members},
-};
+use tumen_env::{Datagram, Env, Listener, TaskSet};
+use tumen_model::{MemberStatus, Members};
 
 /// The maximum number of queued requests; further senders wait.
 const QUEUE_MAX: usize = 256;

@@ -12,7 +12,8 @@ use super::{
     push_pull::{PushPullError, RemoteState, Summary},
     records::{MemberEntry, RecordError, Stamp},
 };
-use crate::{env::Metrics, model::MemberRecord};
+use tumen_env::Metrics;
+use tumen_model::MemberRecord;
 
 pub(super) type Change = Box<dyn FnOnce(&mut MemberRecord) + Send>;
 

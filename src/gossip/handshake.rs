@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::model::{Member, MemberRecord, MemberStatus};
+use tumen_model::{Member, MemberRecord, MemberStatus};
 
 /// Describes an agent to the other one at the start of an exchange.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,7 +164,7 @@ mod tests {
         let mut ours = server(1);
         ours.cluster = Some(Uuid::from_u128(7));
         let mut third = record(3, 1);
-        third.server = Some(crate::model::ServerRole {
+        third.server = Some(tumen_model::ServerRole {
             expect: 1,
             cluster: None,
         });

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-use crate::env::Entropy;
+use tumen_env::Entropy;
 
 /// How much longer the sealed text is: key id, nonce and tag.
 pub(super) const SEAL: usize = 1 + NONCE + TAG;
@@ -319,7 +319,7 @@ impl Inner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use tumen_env::Env;
 
     fn key(length: usize, fill: u8) -> Key {
         Key::new(vec![fill; length]).unwrap()

@@ -11,7 +11,7 @@ use super::{
     records::{MemberEntry, Presence, RecordError},
     swim::{Effects, Swim},
 };
-use crate::model::MemberRecord;
+use tumen_model::MemberRecord;
 
 /// The shortest time between two new versions of our record while another agent claims our id or
 /// address.

@@ -11,10 +11,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::records::{MemberEntry, Presence};
-use crate::{
-    env::Metrics,
-    model::{Member, MemberStatus, Members},
-};
+use tumen_env::Metrics;
+use tumen_model::{Member, MemberStatus, Members};
 
 /// How long a failed server stays in the list.
 pub(super) const REAP_SERVER_AFTER: Duration = Duration::from_secs(72 * 3600);
@@ -219,7 +217,7 @@ mod tests {
 
     #[test]
     fn a_new_agent_at_an_old_address_replaces_its_predecessor() {
-        let mut list = MemberList::new(crate::env::Env::sim(1).metrics);
+        let mut list = MemberList::new(tumen_env::Env::sim(1).metrics);
         let mut successor = entry(3, Presence::Present);
         successor.record.serf_addr = record(2, 1).serf_addr;
         successor.record.version = 2;

@@ -17,7 +17,7 @@ use super::{
     records::{MemberEntry, Stamp},
     swim::Effects,
 };
-use crate::model::MemberRecord;
+use tumen_model::MemberRecord;
 
 impl Core {
     /// This agent's info for the start of an exchange.

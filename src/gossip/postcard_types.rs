@@ -1,4 +1,4 @@
-//! Lists the types that this layer sends with postcard; see `released_types`.
+//! Lists the types that this crate sends with postcard; see `tests/released`.
 
 use std::net::SocketAddr;
 
@@ -7,14 +7,14 @@ use uuid::Uuid;
 use super::identity::Identity;
 use super::push_pull::Frame;
 use super::records::{MemberEntry, Stamp};
-use crate::type_tracer::Tracer;
+use tumen_model::level::Roots;
 
-pub(crate) fn trace(tracer: &mut Tracer) {
-    tracer.root::<foca::Header<Identity>>("gossip packet header");
-    tracer.root::<foca::Member<Identity>>("gossip packet member");
-    tracer.root::<MemberEntry>("gossip member record");
-    tracer.root::<Frame>("gossip exchange frame");
+pub fn list(roots: &mut impl Roots) {
+    roots.root::<foca::Header<Identity>>("gossip packet header");
+    roots.root::<foca::Member<Identity>>("gossip packet member");
+    roots.root::<MemberEntry>("gossip member record");
+    roots.root::<Frame>("gossip exchange frame");
     // Hashed, not sent; but members compare the hashes.
-    tracer.root::<(SocketAddr, u32)>("gossip digest of a member");
-    tracer.root::<(Uuid, Stamp)>("gossip digest of a record");
+    roots.root::<(SocketAddr, u32)>("gossip digest of a member");
+    roots.root::<(Uuid, Stamp)>("gossip digest of a record");
 }

@@ -43,8 +43,8 @@ use super::{
     keyring::{Keyring, SEAL},
     records::{MemberEntry, Stamp},
 };
-use crate::env::{Conn, Metrics};
-use crate::model::MemberRecord;
+use tumen_env::{Conn, Metrics};
+use tumen_model::MemberRecord;
 
 const VERSION: u8 = 1;
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::identity::Identity;
-use crate::model::MemberRecord;
+use tumen_model::MemberRecord;
 
 /// The largest encoded record: it must fit into a datagram beside other data.
 pub const RECORD_MAX: usize = 512;
@@ -267,7 +267,7 @@ impl foca::BroadcastHandler<Identity> for Records {
 pub(super) mod tests {
     use super::*;
 
-    pub(in crate::gossip) fn record(number: u128, version: u64) -> MemberRecord {
+    pub(crate) fn record(number: u128, version: u64) -> MemberRecord {
         let addr = |port: u16| format!("10.0.0.{number}:{port}").parse().unwrap();
         MemberRecord {
             id: Uuid::from_u128(number),

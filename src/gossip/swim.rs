@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::{
     identity::Identity, keyring::Keyring, member_list::REAP_SERVER_AFTER, records::Records,
 };
-use crate::env::Entropy;
+use tumen_env::Entropy;
 
 /// The first byte of a datagram.
 const VERSION: u8 = 1;
@@ -215,7 +215,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::env::Env;
+    use tumen_env::Env;
 
     #[test]
     fn a_notified_suspect_refutes_at_once() {

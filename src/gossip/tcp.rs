@@ -8,8 +8,8 @@ use super::{
     handle::Handle,
     push_pull::{self, PushPullError},
 };
-use crate::env::{Conn, Env, Listener, TaskSet, timeout};
-use crate::model::MemberRecord;
+use tumen_env::{Conn, Env, Listener, TaskSet, timeout};
+use tumen_model::MemberRecord;
 
 /// The maximum number of open inbound connections; further ones wait to be accepted.
 const INBOUND_MAX: usize = 32;

@@ -15,8 +15,8 @@ use axum::http::{Method, StatusCode};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::model::{Access, Caller, Secret};
-use crate::rpc::{Api, ApiError, Query, Read};
+use tumen_model::{Access, Caller, Secret};
+use tumen_rpc::{Api, ApiError, Query, Read};
 
 use super::error::HttpError;
 
@@ -157,9 +157,9 @@ mod tests {
     use futures_util::future::BoxFuture;
 
     use super::*;
-    use crate::env::{Clock as _, sim::SimClock};
-    use crate::model::acl::AclObjects;
-    use crate::rpc::{Body, Call, CallResponse, QueryResponse};
+    use tumen_env::{Clock as _, sim::SimClock};
+    use tumen_model::acl::AclObjects;
+    use tumen_rpc::{Body, Call, CallResponse, QueryResponse};
 
     /// Knows a single token.
     struct OneToken(Secret);

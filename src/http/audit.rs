@@ -11,12 +11,12 @@ use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 
 use super::context::Ctx;
-use super::dto::Rfc3339Time;
 use super::error::HttpError;
 use super::identity;
-use crate::model::acl::{AclObjects, AclRead};
-use crate::model::{Timestamp, error_chain, glob};
-use crate::rpc::{Body, Query, Read};
+use tumen_dto::Rfc3339Time;
+use tumen_model::acl::{AclObjects, AclRead};
+use tumen_model::{Timestamp, error_chain, glob};
+use tumen_rpc::{Body, Query, Read};
 
 /// Where the lines go.
 pub trait AuditSink: Send + Sync {

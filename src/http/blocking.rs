@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use crate::env::Entropy;
-use crate::rpc::{Query, Read};
+use tumen_env::Entropy;
+use tumen_rpc::{Query, Read};
 
 use super::error::HttpError;
 use super::params::Params;
@@ -47,7 +47,7 @@ pub(crate) fn query(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use tumen_env::Env;
 
     fn waiting(text: &str) -> Query {
         let entropy = Env::sim(5).entropy;

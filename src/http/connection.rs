@@ -21,9 +21,9 @@ use tokio::io::AsyncWriteExt;
 use tower_http::compression::Compression;
 use tower_http::compression::predicate::{Predicate, SizeAbove};
 
-use crate::env::{Conn, timeout};
-use crate::model::error_chain;
-use crate::rpc::ConnPermit;
+use tumen_env::{Conn, timeout};
+use tumen_model::error_chain;
+use tumen_rpc::ConnPermit;
 
 use super::error::HttpError;
 use super::exchange::{ExchangeState, Phase};

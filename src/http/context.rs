@@ -14,18 +14,19 @@ use serde::de::DeserializeOwned;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
-use crate::env::TaskSet;
-use crate::model::{Access, Caller, Namespace, Purpose, RequestId};
-use crate::rpc::api::Part;
-use crate::rpc::{ApiError, Body, Call, CallResponse, Op, Query, QueryResponse, Read};
+use tumen_env::TaskSet;
+use tumen_model::{Access, Caller, Namespace, Purpose, RequestId};
+use tumen_rpc::api::Part;
+use tumen_rpc::{ApiError, Body, Call, CallResponse, Op, Query, QueryResponse, Read};
 
 use super::App;
+use super::blocking;
 use super::error::HttpError;
 use super::kept_json::{KeptJson, Row, WriteRow};
 use super::params::Params;
 use super::respond::{self, Meta};
 use super::response_budget::ResponseBudget;
-use super::{blocking, json};
+use tumen_dto::json;
 
 /// How long a write may take.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -307,8 +308,8 @@ pub(crate) fn unexpected_reply(reply: &CallResponse) -> HttpError {
 macro_rules! body {
     ($reply:expr, $variant:ident) => {
         match $reply.body {
-            $crate::rpc::Body::$variant(value) => value,
-            other => return Err($crate::http::context::unexpected_body(&other)),
+            tumen_rpc::Body::$variant(value) => value,
+            other => return Err($crate::context::unexpected_body(&other)),
         }
     };
 }

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 
-use crate::rpc::{AgentError, ApiError, NodeError};
+use tumen_rpc::{AgentError, ApiError, NodeError};
 
 use super::respond::Meta;
 

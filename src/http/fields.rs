@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn fields_of_returns_the_keys_of_a_type() {
-        let fields = fields_of::<crate::http::dto::eval::EvaluationStub>();
+        let fields = fields_of::<tumen_dto::eval::EvaluationStub>();
         assert!(fields.contains(&"JobID") && fields.contains(&"WaitUntil"));
     }
 }

@@ -17,10 +17,10 @@ use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::env::{TaskSet, timeout};
-use crate::model::address::IpRange;
-use crate::rpc::CallerApi;
-use crate::rpc::frame::RESPONSE_MAX;
+use tumen_env::{TaskSet, timeout};
+use tumen_model::address::IpRange;
+use tumen_rpc::CallerApi;
+use tumen_rpc::frame::RESPONSE_MAX;
 
 use super::attempts::{Attempts, signs_in};
 use super::client_address::client_address;

@@ -3,8 +3,8 @@
 use axum::http::{HeaderMap, StatusCode, header};
 
 use super::error::HttpError;
-use crate::model::{Caller, Jwt, Secret};
-use crate::rpc::{Api, Query, Read};
+use tumen_model::{Caller, Jwt, Secret};
+use tumen_rpc::{Api, Query, Read};
 
 /// The caller that the headers name. Servers decide whether the token exists.
 pub(super) fn caller(headers: &HeaderMap) -> Caller {

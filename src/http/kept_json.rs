@@ -18,8 +18,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use parking_lot::Mutex;
 
-use crate::model::Job;
-use crate::rpc::api::JobSummary;
+use tumen_model::Job;
+use tumen_rpc::api::JobSummary;
 
 /// The maximum size of all JSON that is kept, in bytes. Its compressed form adds about a tenth.
 const KEPT_MAX: usize = 32 << 20;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio_util::sync::CancellationToken;
 
-use crate::env::Env;
-use crate::env::metrics::{Key, Snapshot};
+use tumen_env::Env;
+use tumen_env::metrics::{Key, Snapshot};
 
 use super::{App, nomad_metrics};
 

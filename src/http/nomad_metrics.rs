@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
 
-use crate::env::metrics::Key;
-use crate::env::timeout;
-use crate::model::{AllocClientStatus, Allocation, Node, NodeId};
-use crate::rpc::node::{AllocStats, HostStats, TaskStats};
-use crate::rpc::{AgentInfo, Body, NodeApi, NodeRequest, NodeResponse, Query, Read};
+use tumen_env::metrics::Key;
+use tumen_env::timeout;
+use tumen_model::{AllocClientStatus, Allocation, Node, NodeId};
+use tumen_rpc::node::{AllocStats, HostStats, TaskStats};
+use tumen_rpc::{AgentInfo, Body, NodeApi, NodeRequest, NodeResponse, Query, Read};
 
 use super::App;
 

@@ -13,7 +13,7 @@ use std::net::IpAddr;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 
-use crate::rpc::AgentInfo;
+use tumen_rpc::AgentInfo;
 
 use super::error::HttpError;
 use super::routes::is_cross_origin;

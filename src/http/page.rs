@@ -6,8 +6,8 @@ use uuid::fmt::Hyphenated;
 
 use super::error::HttpError;
 use super::params::Params;
-use crate::model::filter::Filter;
-use crate::rpc::api::Part;
+use tumen_model::filter::Filter;
+use tumen_rpc::api::Part;
 
 /// The sort key of an item. The key of a page's first item is the page's token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

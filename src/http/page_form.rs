@@ -22,12 +22,12 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::context::Ctx;
-use super::dto::page::{ACT, Page, PageRequest, RUN, encoded};
 use super::error::HttpError;
 use super::handle::RequestHandler;
 use super::params::Params;
 use super::{identity, respond};
-use crate::model::duration;
+use tumen_dto::page::{ACT, Page, PageRequest, RUN, encoded};
+use tumen_model::duration;
 
 /// The longest response that is read.
 const RESPONSE_MAX: usize = 16 << 20;

@@ -1,9 +1,10 @@
 //! Parses query parameters.
 
 use std::time::Duration;
+use tumen_dto::page::decode;
 
 use super::error::HttpError;
-use crate::model::text::parse_bool;
+use tumen_model::text::parse_bool;
 
 /// The query parameters of a request, in their order.
 #[derive(Clone, Debug, Default)]
@@ -97,7 +98,7 @@ impl Params {
     pub(crate) fn wait(&self) -> Result<Option<Duration>, HttpError> {
         match self.text("wait") {
             "" => Ok(None),
-            text => crate::model::duration::parse(text)
+            text => tumen_model::duration::parse(text)
                 .ok()
                 .and_then(|nanos| u64::try_from(nanos).ok())
                 .map(|nanos| Some(Duration::from_nanos(nanos)))
@@ -109,30 +110,6 @@ impl Params {
     pub(crate) fn pretty(&self) -> bool {
         self.get("pretty").is_some_and(|value| value != "0")
     }
-}
-
-/// Decodes percent encoding; with `plus`, `+` is a space as in forms. Invalid codes are kept.
-pub(crate) fn decode(text: &str, plus: bool) -> String {
-    let bytes = text.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        let code = (bytes[at] == b'%')
-            .then(|| text.get(at + 1..at + 3))
-            .flatten()
-            .and_then(|hex| u8::from_str_radix(hex, 16).ok());
-        match (code, bytes[at]) {
-            (Some(byte), _) => {
-                out.push(byte);
-                at += 3;
-                continue;
-            }
-            (None, b'+') if plus => out.push(b' '),
-            (None, byte) => out.push(byte),
-        }
-        at += 1;
-    }
-    String::from_utf8_lossy(&out).into_owned()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Forwards requests to other regions.
 //!
-//! The whole HTTP request goes through a [tunnel](crate::federation::Tunnel), and the other region
+//! The whole HTTP request goes through a [tunnel](tumen_federation::Tunnel), and the other region
 //! serves it like any other. So every route works there, streams and WebSockets included.
 
 use std::net::SocketAddr;
@@ -17,12 +17,12 @@ use parking_lot::Mutex;
 
 use super::client_address::FORWARDED_FOR;
 use super::context::Ctx;
-use super::dto::page::encoded;
 use super::error::HttpError;
 use super::handle::StreamingResponse;
 use super::{identity, respond};
-use crate::federation::{Federation, NoPath};
-use crate::model::{Member, MemberStatus, error_chain};
+use tumen_dto::page::encoded;
+use tumen_federation::{Federation, NoPath};
+use tumen_model::{Member, MemberStatus, error_chain};
 
 /// How many connections to other regions are kept for further requests. Opening one takes four round
 /// trips.

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::Value;
 use serde_json::ser::PrettyFormatter;
 
-use crate::rpc::QueryResponse;
+use tumen_rpc::QueryResponse;
 
 use super::error::HttpError;
 use super::kept_json::Kept;

@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use tokio::sync::{Semaphore, watch};
 
 use super::error::HttpError;
-use crate::env::{Clock, timeout};
+use tumen_env::{Clock, timeout};
 
 /// Counts the unsent bytes of all connections of a listener. Clones share the counter.
 #[derive(Clone)]
@@ -84,7 +84,7 @@ impl Drop for UnsentResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use tumen_env::Env;
 
     #[tokio::test(start_paused = true)]
     async fn a_response_waits_until_others_are_sent() {

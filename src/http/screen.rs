@@ -9,8 +9,8 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use vt100::{Cell, Color, Parser, Screen};
 
-use crate::env::{Clock, Env, TaskSet};
-use crate::rpc::node::{ExecInput, ExecOutput, ExecStream};
+use tumen_env::{Clock, Env, TaskSet};
+use tumen_rpc::node::{ExecInput, ExecOutput, ExecStream};
 
 /// The most rows and columns, and the lines that are kept above the screen.
 const LINES_MAX: u16 = 300;

@@ -12,8 +12,8 @@ use axum::http::StatusCode;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::env::{Conn, Listener, TaskSet, timeout};
-use crate::rpc::{ConnLimiter, ConnPermit, TaskSocket};
+use tumen_env::{Conn, Listener, TaskSet, timeout};
+use tumen_rpc::{ConnLimiter, ConnPermit, TaskSocket};
 
 use super::App;
 use super::connection::{DRAIN_TIMEOUT, reject, serve_connection};

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
-use crate::env::{Clock, Conn};
+use tumen_env::{Clock, Conn};
 
 use super::Limits;
 use super::exchange::{ExchangeState, Phase};

@@ -16,10 +16,10 @@ use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-use crate::env::tls::{self, ServerConfig};
-use crate::env::{Clock, Conn, Env, Listener, timeout};
-use crate::http::dto::AUTHORITY_HEADER;
-use crate::rpc::RpcTls;
+use tumen_dto::AUTHORITY_HEADER;
+use tumen_env::tls::{self, ServerConfig};
+use tumen_env::{Clock, Conn, Env, Listener, timeout};
+use tumen_rpc::RpcTls;
 
 /// The text of the response to a request without TLS. Clients know it.
 const PLAIN_REQUEST: &str = "Client sent an HTTP request to an HTTPS server.\n";

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use crate::model::closest_match;
+use tumen_model::closest_match;
 
 /// The text of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]

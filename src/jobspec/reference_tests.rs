@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use super::schema::{Field, JOB, Kind, Schema};
 use super::{NoHostAccess, Source, Variables, parse};
-use crate::model::canonicalize::CanonicalDefaults;
-use crate::model::driver_config;
-use crate::reference_page::check;
+use tumen_admission::canonicalize::CanonicalDefaults;
+use tumen_model::driver_config;
+use tumen_test_support::reference_page::check;
 
 /// Arguments with a fixed set of values.
 const VALUES: &[(&str, &[&str])] = &[

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::*;
-use crate::model::canonicalize::CanonicalDefaults;
+use tumen_admission::canonicalize::CanonicalDefaults;
 
 fn fixtures(ending: &str) -> Vec<PathBuf> {
-    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/parse");
+    let dir = tumen_test_support::root().join("tests/fixtures/parse");
     let entries = std::fs::read_dir(dir).unwrap();
     let mut found: Vec<PathBuf> = entries
         .map(|entry| entry.unwrap().path())
@@ -448,7 +448,7 @@ fn evaluation_is_limited() {
 
 #[test]
 fn damaged_files_cause_errors_but_no_panic() {
-    let defaults = crate::model::canonicalize::CanonicalDefaults::default();
+    let defaults = tumen_admission::canonicalize::CanonicalDefaults::default();
     let mut rejected = 0;
     for path in fixtures(".hcl") {
         let text = std::fs::read_to_string(&path).unwrap();
@@ -483,7 +483,7 @@ fn damaged_files_cause_errors_but_no_panic() {
 
 #[test]
 fn all_examples_are_valid_jobs() {
-    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/examples");
+    let dir = tumen_test_support::root().join("examples");
     let mut seen = 0;
     for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
@@ -492,7 +492,7 @@ fn all_examples_are_valid_jobs() {
         }
         let (draft, diags) = parse_file(&path);
         let draft = draft.unwrap_or_else(|| panic!("{path:?}: {}", render::error_lines(&diags)));
-        let made = draft.canonicalize(&crate::model::canonicalize::CanonicalDefaults::default());
+        let made = draft.canonicalize(&tumen_admission::canonicalize::CanonicalDefaults::default());
         assert_eq!(made.errors, [], "{path:?}");
         seen += 1;
     }
@@ -502,7 +502,7 @@ fn all_examples_are_valid_jobs() {
 /// Files in the style of homelabs, companies and tutorials are accepted without Consul and Vault.
 #[test]
 fn job_files_written_for_consul_and_vault_are_accepted() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/jobs");
+    let folder = tumen_test_support::root().join("tests/fixtures/jobs");
     let mut seen = 0;
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();

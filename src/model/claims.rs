@@ -134,7 +134,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::state::testing::{alloc, eval, job, node};
+    use crate::testing::{alloc, eval, job, node};
 
     fn claims(text: &str) -> ExtraClaims {
         BTreeMap::from([("id".to_string(), text.to_string())])

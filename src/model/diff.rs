@@ -10,8 +10,6 @@ use serde::{Deserialize, Serialize};
 mod annotate;
 mod between;
 mod blocks;
-#[cfg(test)]
-mod tests;
 mod tree;
 
 pub use annotate::annotate;

@@ -1,7 +1,8 @@
 //! Failpoints: deliberate bugs that the simulator switches on to prove that it finds them.
 //!
-//! Each is a plausible bug in the code around it. They are compiled in only with the feature
-//! `bugs`, and inactive until the simulation activates one for its own thread.
+//! Each is a plausible bug in the code around it. They are compiled in only with debug
+//! assertions, so never into a release, and are inactive until the simulation activates one for its
+//! own thread.
 
 /// A deliberate bug, named after its effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,26 +70,21 @@ impl Failpoint {
         Self::UnhealthyUpstream,
     ];
 
-    /// Whether this failpoint is active.
-    #[cfg(feature = "bugs")]
-    pub(crate) fn is_active(self) -> bool {
-        ACTIVE.get() == Some(self)
-    }
+    /// Whether builds with this profile contain the failpoints.
+    pub const COMPILED_IN: bool = cfg!(debug_assertions);
 
-    /// Whether this failpoint is active: never without the feature `bugs`.
-    #[cfg(not(feature = "bugs"))]
-    pub(crate) const fn is_active(self) -> bool {
-        false
+    /// Whether this failpoint is active.
+    #[inline]
+    pub fn is_active(self) -> bool {
+        Self::COMPILED_IN && ACTIVE.get() == Some(self)
     }
 }
 
-#[cfg(feature = "bugs")]
 thread_local! {
     static ACTIVE: std::cell::Cell<Option<Failpoint>> = const { std::cell::Cell::new(None) };
 }
 
 /// Sets the active failpoint of this thread.
-#[cfg(feature = "bugs")]
 pub fn activate(failpoint: Option<Failpoint>) {
     ACTIVE.set(failpoint);
 }

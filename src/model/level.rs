@@ -58,7 +58,16 @@ pub enum DecodeError {
 }
 
 /// The error text of a variant that is missing at the level that is read.
-pub(crate) const MISSING_VARIANT: &str = "this level does not have the variant";
+#[doc(hidden)]
+pub const MISSING_VARIANT: &str = "this level does not have the variant";
+
+/// Receives the types of the top-level values that a crate stores or sends, for the test that
+/// compares them with those of releases.
+#[doc(hidden)]
+pub trait Roots {
+    /// Adds a type. The name of a root never changes.
+    fn root<T: Serialize + DeserializeOwned>(&mut self, name: &str);
+}
 
 impl Default for Level {
     fn default() -> Self {
@@ -107,8 +116,8 @@ impl Level {
     }
 
     /// The level of a program that is newer than this one.
-    #[cfg(test)]
-    pub(crate) fn unknown() -> Self {
+    #[doc(hidden)]
+    pub fn unknown() -> Self {
         Self(Self::NEWEST.0 + 1)
     }
 
@@ -223,12 +232,12 @@ thread_local! {
 }
 
 /// Sets the level of the thread until it is dropped.
-pub(crate) struct Scope {
+pub struct Scope {
     previous: Current,
 }
 
 impl Scope {
-    pub(crate) fn enter(level: Level) -> Self {
+    pub fn enter(level: Level) -> Self {
         let current = Current {
             level,
             omits: false,

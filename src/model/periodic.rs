@@ -4,7 +4,6 @@ use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
 use super::cron::Cron;
-use super::draft::PeriodicDraft;
 use super::time::Timestamp;
 
 const SECOND: i64 = 1_000_000_000;
@@ -19,19 +18,6 @@ pub struct Periodic {
     /// No launch while an earlier one is still running.
     pub prohibit_overlap: bool,
     pub time_zone: String,
-}
-
-impl From<&PeriodicDraft> for Periodic {
-    fn from(draft: &PeriodicDraft) -> Self {
-        let time_zone = draft.time_zone.clone().filter(|zone| !zone.is_empty());
-        Self {
-            enabled: draft.enabled.unwrap_or(true),
-            cron: draft.spec.clone().unwrap_or_default(),
-            crons: draft.specs.clone().unwrap_or_default(),
-            prohibit_overlap: draft.prohibit_overlap.unwrap_or(false),
-            time_zone: time_zone.unwrap_or_else(|| "UTC".to_string()),
-        }
-    }
 }
 
 impl Periodic {

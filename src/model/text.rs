@@ -41,7 +41,7 @@ pub fn decode_text(bytes: Vec<u8>) -> io::Result<String> {
 }
 
 /// Parses a boolean like `strconv.ParseBool` in Go.
-pub(crate) fn parse_bool(text: &str) -> Option<bool> {
+pub fn parse_bool(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "TRUE" | "true" | "True" => Some(true),
         "0" | "f" | "F" | "FALSE" | "false" | "False" => Some(false),

@@ -91,7 +91,7 @@ mod tests {
             &Order::GossipKey.path(),
         ] {
             assert!(is_internal(path), "{path}");
-            crate::model::variable::check_path(path).unwrap();
+            crate::variable::check_path(path).unwrap();
         }
         for path in ["nomad/jobs/web", "nomad/securex", "secure/authorities/1"] {
             assert!(!is_internal(path) && !is_secret(path), "{path}");

@@ -8,7 +8,8 @@ use super::Index;
 use super::alloc::Allocation;
 use super::child_job::ChildCounts;
 use super::deployment::Deployment;
-use super::ids::{AllocId, JobKey, Namespace, NodeId};
+use super::eval::Evaluation;
+use super::ids::{AllocId, EvalId, JobKey, Namespace, NodeId};
 use super::job::{Job, JobType};
 use super::level::Since;
 use super::node::Node;
@@ -118,4 +119,11 @@ impl Algorithm {
             Self::Spread => "spread",
         }
     }
+}
+
+/// Access to evaluations, which the [`ClusterView`] does not have.
+pub trait EvalReader {
+    fn eval(&self, id: EvalId) -> Option<Arc<Evaluation>>;
+    /// All evaluations of a job.
+    fn of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>>;
 }

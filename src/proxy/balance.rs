@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::proxy::routes::Target;
+use crate::routes::Target;
 
 /// How long an instance that could not be reached is only tried after the others.
 const AVOIDED_FOR: Duration = Duration::from_secs(10);

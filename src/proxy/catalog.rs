@@ -9,11 +9,11 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::env::{Env, TaskSet, timeout};
-use crate::model::failpoints::Failpoint;
-use crate::model::{Index, Namespace, ServiceRegistration};
-use crate::rpc::api::{Api, Body, Query, Read};
-use crate::rpc::watch_cache::{Source, WatchCache, Watched};
+use tumen_env::{Env, TaskSet, timeout};
+use tumen_model::failpoints::Failpoint;
+use tumen_model::{Index, Namespace, ServiceRegistration};
+use tumen_rpc::api::{Api, Body, Query, Read};
+use tumen_rpc::watch_cache::{Source, WatchCache, Watched};
 
 /// How long one read waits for a change.
 const READ_WAIT: Duration = Duration::from_secs(300);
@@ -143,8 +143,8 @@ pub(super) mod testing {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::model::{AllocId, JobId, NodeId, ServiceRegistration};
-    use crate::rpc::api::{ApiError, Call, CallResponse, QueryResponse};
+    use tumen_model::{AllocId, JobId, NodeId, ServiceRegistration};
+    use tumen_rpc::api::{ApiError, Call, CallResponse, QueryResponse};
 
     /// An instance of the service `web`.
     pub fn instance(address: &str, node: u128, datacenter: &str) -> ServiceRegistration {
@@ -161,7 +161,7 @@ pub(super) mod testing {
             port: 8080,
             create_index: 1,
             modify_index: 1,
-            health: crate::model::service::ServiceHealth::Passing,
+            health: tumen_model::service::ServiceHealth::Passing,
             meta: BTreeMap::new(),
         }
     }

@@ -11,8 +11,8 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::http_server::without_port;
 use super::routes::Protocol;
-use crate::env::tls::{self, ClientConfig};
-use crate::env::{Conn, Env, timeout};
+use tumen_env::tls::{self, ClientConfig};
+use tumen_env::{Conn, Env, timeout};
 
 /// How long it may take to connect to an instance.
 const CONNECT_MAX: Duration = Duration::from_millis(1500);

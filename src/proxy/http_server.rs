@@ -14,7 +14,7 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 
-use crate::env::{Conn, Env, TaskSet, timeout, tls};
+use tumen_env::{Conn, Env, TaskSet, timeout, tls};
 
 /// How long a client may be silent between two requests, or take to send the header of one. With HTTP/2
 /// it is asked then whether it is still there.

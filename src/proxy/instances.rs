@@ -2,8 +2,8 @@
 //!
 //! Pure.
 
-use crate::model::service::ServiceHealth;
-use crate::model::{NodeId, ServiceRegistration};
+use tumen_model::service::ServiceHealth;
+use tumen_model::{NodeId, ServiceRegistration};
 
 /// What an instance must have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,7 +66,7 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
-    use crate::proxy::catalog::testing::instance;
+    use crate::catalog::testing::instance;
 
     fn origin() -> Origin {
         Origin {

@@ -8,10 +8,10 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::{Inspection, LogFrames, NodeError};
-use crate::env::{LogRing, Metrics};
-use crate::model::address::IpRange;
-use crate::model::workers::{WorkerConfig, WorkerStatus};
-use crate::model::{Members, NodeId};
+use tumen_env::{LogRing, Metrics};
+use tumen_model::address::IpRange;
+use tumen_model::workers::{WorkerConfig, WorkerStatus};
+use tumen_model::{Members, NodeId};
 
 /// One agent. `http` uses the one in its process, and reaches others over the pool.
 pub trait AgentApi: Send + Sync {

@@ -14,9 +14,9 @@ use super::serve::{Request, StreamService};
 use super::services::{NodeService, decode, distrust, refuse, send_frames};
 use super::stream::RawStream;
 use super::wire::StreamRequest;
-use crate::env::LogRing;
-use crate::env::log::{Format, LogNext};
-use crate::model::{Access, Caller};
+use tumen_env::LogRing;
+use tumen_env::log::{Format, LogNext};
+use tumen_model::{Access, Caller};
 
 /// Asks for the lines in an agent's buffer, and all new ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use super::{codec::CodecError, handshake::ConnRefusal};
-use crate::model::level::EncodeError;
+use tumen_model::level::EncodeError;
 
 /// Why a call failed.
 #[derive(Debug, Clone, thiserror::Error)]

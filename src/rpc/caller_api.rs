@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use super::api::{Api, ApiError, Call, CallResponse, Query, QueryResponse};
-use crate::model::Caller;
+use tumen_model::Caller;
 
 /// The API for one caller: adds it to requests that name none.
 pub struct CallerApi {

@@ -6,7 +6,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 
-use crate::env::Conn;
+use tumen_env::Conn;
 
 /// The length of kind and correlation id.
 const HEADER_LEN: usize = 9;

@@ -9,7 +9,7 @@ use super::{
     frame::{Frame, FrameError, FrameKind, FrameReader, FrameWriter, RESPONSE_MAX},
     handshake::ConnKind,
 };
-use crate::env::{Env, timeout};
+use tumen_env::{Env, timeout};
 
 /// How often both ends ping on an idle connection.
 const PING_INTERVAL: Duration = Duration::from_millis(500);

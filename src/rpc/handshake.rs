@@ -13,9 +13,9 @@ use super::{
         SNAPSHOT_FRAME_MAX,
     },
 };
-use crate::env::{Conn, Env, timeout};
-use crate::model::Level;
-use crate::model::level::{UnitSince, VariantSince};
+use tumen_env::{Conn, Env, timeout};
+use tumen_model::Level;
+use tumen_model::level::{UnitSince, VariantSince};
 
 const MAGIC: [u8; 4] = *b"TMN1";
 

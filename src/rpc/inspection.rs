@@ -9,7 +9,7 @@ use super::agent_log::LogFrames;
 use super::api::{Api, ApiError, Query, Read};
 use super::node::NodeError;
 use super::services::distrust;
-use crate::model::{Access, Caller};
+use tumen_model::{Access, Caller};
 
 /// What an agent is asked for. The response is a stream of bytes. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,8 +15,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::tls::{Certified, REMOVED, RpcTls};
-use crate::env::tls::{self, ClientConfig};
-use crate::env::{Conn, Env, timeout};
+use tumen_env::tls::{self, ClientConfig};
+use tumen_env::{Conn, Env, timeout};
 
 /// The name of the protocol in TLS.
 pub const JOIN_PROTOCOL: &[u8] = b"tumen-join/1";

@@ -15,13 +15,13 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::{InspectionOpen, LogOpen};
-use crate::env::alloc_fs::TreeEntry;
-use crate::model::connect::MeshService;
-use crate::model::level::{UnitSince, VariantSince};
-use crate::model::traffic::{PeerTraffic, RouteTraffic};
-use crate::model::usage::Sample;
-use crate::model::volume::CreatedVolume;
-use crate::model::{AllocId, NodeId, Timestamp};
+use tumen_env::alloc_fs::TreeEntry;
+use tumen_model::connect::MeshService;
+use tumen_model::level::{UnitSince, VariantSince};
+use tumen_model::traffic::{PeerTraffic, RouteTraffic};
+use tumen_model::usage::Sample;
+use tumen_model::volume::CreatedVolume;
+use tumen_model::{AllocId, NodeId, Timestamp};
 
 /// One client.
 pub trait NodeApi: Send + Sync {

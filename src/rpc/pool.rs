@@ -21,8 +21,8 @@ use super::{
     stream::{self, RawStream},
     tls::{ConnectError, MemberCertificate, RpcTls, removal},
 };
-use crate::env::{Conn, Env, TaskSet, timeout_at, tls};
-use crate::model::Level;
+use tumen_env::{Conn, Env, TaskSet, timeout_at, tls};
+use tumen_model::Level;
 
 /// The timeout of a connection attempt, within the timeout of the call.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

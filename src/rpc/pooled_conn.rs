@@ -20,8 +20,8 @@ use super::{
     frame_io::{ConnError, IDLE_TIMEOUT, count_error, next_frame, write_frames},
     handshake::Connection,
 };
-use crate::env::Env;
-use crate::model::Level;
+use tumen_env::Env;
+use tumen_model::Level;
 
 /// The maximum number of calls in flight on one connection, including long polls. Further calls
 /// fail as busy.

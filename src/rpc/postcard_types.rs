@@ -1,4 +1,4 @@
-//! The types that this layer sends with postcard; see `released_types`.
+//! The types that this crate sends with postcard; see `tests/released`.
 
 use super::handshake::{ConnRefusal, Hello};
 use super::node::{ExecInput, ExecOutput, NodeError, NodeRequest, NodeResponse, StreamFrame};
@@ -6,22 +6,22 @@ use super::stream::StreamFailure;
 use super::wire::{
     AgentRequest, AgentResponse, ApiRequest, ApiResponse, StreamOpened, StreamRequest,
 };
-use crate::type_tracer::Tracer;
+use tumen_model::level::Roots;
 
-pub(crate) fn trace(tracer: &mut Tracer) {
-    tracer.root::<Hello>("rpc hello");
-    tracer.root::<u16>("rpc hello accepted");
-    tracer.root::<ConnRefusal>("rpc hello refused");
-    tracer.root::<ApiRequest>("rpc api request");
-    tracer.root::<ApiResponse>("rpc api response");
-    tracer.root::<NodeRequest>("rpc node request");
-    tracer.root::<Result<NodeResponse, NodeError>>("rpc node response");
-    tracer.root::<AgentRequest>("rpc agent request");
-    tracer.root::<AgentResponse>("rpc agent response");
-    tracer.root::<StreamRequest>("rpc stream request");
-    tracer.root::<StreamOpened>("rpc stream response");
-    tracer.root::<Result<StreamFrame, NodeError>>("rpc stream file frame");
-    tracer.root::<ExecInput>("rpc stream exec input");
-    tracer.root::<ExecOutput>("rpc stream exec output");
-    tracer.root::<StreamFailure>("rpc stream failure");
+pub fn list(roots: &mut impl Roots) {
+    roots.root::<Hello>("rpc hello");
+    roots.root::<u16>("rpc hello accepted");
+    roots.root::<ConnRefusal>("rpc hello refused");
+    roots.root::<ApiRequest>("rpc api request");
+    roots.root::<ApiResponse>("rpc api response");
+    roots.root::<NodeRequest>("rpc node request");
+    roots.root::<Result<NodeResponse, NodeError>>("rpc node response");
+    roots.root::<AgentRequest>("rpc agent request");
+    roots.root::<AgentResponse>("rpc agent response");
+    roots.root::<StreamRequest>("rpc stream request");
+    roots.root::<StreamOpened>("rpc stream response");
+    roots.root::<Result<StreamFrame, NodeError>>("rpc stream file frame");
+    roots.root::<ExecInput>("rpc stream exec input");
+    roots.root::<ExecOutput>("rpc stream exec output");
+    roots.root::<StreamFailure>("rpc stream failure");
 }

@@ -20,7 +20,7 @@ use super::{
     server_list::ServerList,
     wire::{ApiRequest, ApiResponse},
 };
-use crate::env::{Clock, Env};
+use tumen_env::{Clock, Env};
 
 /// The default time for which a request waits for a leader to be elected.
 pub const LEADER_WAIT: Duration = Duration::from_secs(5);

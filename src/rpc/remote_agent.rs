@@ -9,7 +9,7 @@ use super::{
     pool::Pool,
     wire::{AgentRequest, AgentResponse},
 };
-use crate::model::Member;
+use tumen_model::Member;
 
 /// The members that the agent at an rpc address knows.
 pub async fn members_at(

@@ -21,10 +21,8 @@ use super::{
     stream::{RawFrame, RawStream, STREAM_QUEUE, StreamFailure},
     wire::{StreamOpened, StreamRequest},
 };
-use crate::{
-    env::TaskSet,
-    model::{Level, NodeId},
-};
+use tumen_env::TaskSet;
+use tumen_model::{Level, NodeId};
 
 /// The timeout of a request to a client.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -182,7 +180,7 @@ impl NodeApi for RemoteNode {
 }
 
 /// Sends a request to the client at the rpc address `addr`.
-pub(crate) async fn request_node(
+pub async fn request_node(
     pool: &Pool,
     addr: SocketAddr,
     request: &NodeRequest,

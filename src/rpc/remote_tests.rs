@@ -21,10 +21,8 @@ use super::{
     },
     *,
 };
-use crate::{
-    env::{Task, TaskSet, sim::SimWorld, spawn},
-    model::{AllocId, NodeId, RequestId, root_key::RootKey},
-};
+use tumen_env::{Task, TaskSet, sim::SimWorld, spawn};
+use tumen_model::{AllocId, NodeId, RequestId, root_key::RootKey};
 
 /// A server that responds with its own number, or with the address of its leader.
 struct Fake {
@@ -181,7 +179,7 @@ fn call() -> Call {
         request,
         timeout: Duration::from_secs(10),
         op: Op::SystemGc,
-        caller: crate::model::Caller::Anonymous,
+        caller: tumen_model::Caller::Anonymous,
     }
 }
 

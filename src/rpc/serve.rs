@@ -33,9 +33,9 @@ use super::{
     stream::{self, RawStream},
     tls::{Access, MemberCertificate, Peer, PeerRole, RpcTls, removal},
 };
-use crate::env::{Conn, Env, Listener, TaskSet};
-use crate::model::Level;
-use crate::model::member_name::MemberName;
+use tumen_env::{Conn, Env, Listener, TaskSet};
+use tumen_model::Level;
+use tumen_model::member_name::MemberName;
 
 /// The maximum number of connections of an agent; every member may have several.
 pub const CONNECTIONS_MAX: usize = 32_768;

@@ -18,8 +18,8 @@ use super::{
     tls::PeerRole,
     wire::{AgentRequest, AgentResponse, ApiRequest, ApiResponse, StreamOpened, StreamRequest},
 };
-use crate::model::member_name::{MEMBER_ATTRIBUTE, MemberName};
-use crate::model::{Caller, Level};
+use tumen_model::member_name::{MEMBER_ATTRIBUTE, MemberName};
+use tumen_model::{Caller, Level};
 
 /// Serves connections of kind `Api` on a server.
 pub struct ApiService {

@@ -13,7 +13,7 @@ use super::{
     frame::{Frame, FrameKind, FrameReader, FrameWriter},
     handshake::Connection,
 };
-use crate::model::Level;
+use tumen_model::Level;
 
 /// The capacity of each direction, in frames. If it is full, the writer waits for the reader.
 pub const STREAM_QUEUE: usize = 16;

@@ -3,7 +3,7 @@
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::env::Listener;
+use tumen_env::Listener;
 
 /// How many new sockets wait for the HTTP server. A starting task waits while there is no room.
 const WAITING_MAX: usize = 64;

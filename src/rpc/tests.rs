@@ -20,7 +20,7 @@ use super::{
     stream::{RawFrame, RawStream, StreamFailure},
     *,
 };
-use crate::env::{Conn, Task, sim::SimWorld, spawn};
+use tumen_env::{Conn, Task, sim::SimWorld, spawn};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -86,7 +86,7 @@ struct Rig {
     serving: Task<()>,
 }
 
-use crate::env::Env;
+use tumen_env::Env;
 
 async fn rig() -> Rig {
     let world = SimWorld::new(11);

@@ -14,10 +14,10 @@ use super::{
     JoinRequest, Pool, Reject, Request, RpcTls, RpcTlsConfig, Service, Services, request_join,
     serve,
 };
-use crate::env::sim::SimWorld;
-use crate::env::spawn;
-use crate::env::tls::testing::TestAuthority;
-use crate::env::tls::{self, Protocol};
+use tumen_env::sim::SimWorld;
+use tumen_env::spawn;
+use tumen_env::tls::testing::TestAuthority;
+use tumen_env::tls::{self, Protocol};
 
 /// Responds with the caller's role.
 struct Roles;
@@ -226,7 +226,7 @@ async fn an_agent_no_longer_talks_to_a_removed_server() {
 
     let remove = async { ours.set_removed(["gone".to_owned()].into_iter().collect()) };
     let closing = async { tokio::join!(pool.wait_closed(addr, ConnKind::Api), remove) };
-    let closed = crate::env::timeout(&*client.clock, limit, closing).await;
+    let closed = tumen_env::timeout(&*client.clock, limit, closing).await;
     assert!(closed.is_ok(), "the connection stays open");
     let reason = "the agent was removed from the cluster";
     let refused = call().await.unwrap_err().to_string();

@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::env::backoff::Backoff;
-use crate::env::{Env, TaskSet};
-use crate::model::Index;
+use tumen_env::backoff::Backoff;
+use tumen_env::{Env, TaskSet};
+use tumen_model::Index;
 
 /// Where the values come from.
 pub trait Source<K, V>: Send + Sync {

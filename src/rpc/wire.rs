@@ -11,9 +11,9 @@ use super::{
     inspection::InspectionOpen,
     node::{ExecOpen, NodeError, StreamOpen},
 };
-use crate::model::Member;
-use crate::model::level::VariantSince;
-use crate::model::root_key::RootKey;
+use tumen_model::Member;
+use tumen_model::level::VariantSince;
+use tumen_model::root_key::RootKey;
 
 /// A request to the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Classifies the allocations of a group by their status and that of their node.
 
-use crate::model::{
+use tumen_model::{
     AllocClientStatus, Allocation, ClusterView, Job, NodeStatus, TaskGroup, Timestamp,
 };
 

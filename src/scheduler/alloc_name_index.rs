@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::model::alloc::alloc_name;
-use crate::model::{Allocation, JobId};
+use tumen_model::alloc::alloc_name;
+use tumen_model::{Allocation, JobId};
 
 /// Tracks which names of a group are in use.
 pub(super) struct AllocNameIndex {

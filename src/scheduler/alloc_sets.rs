@@ -11,8 +11,8 @@ use super::draining::Draining;
 use super::ids::Ids;
 use super::reconcile::Context;
 use super::reschedule::{When, failed_at, reschedule_time};
-use crate::model::job::ReconcileChoice;
-use crate::model::{
+use tumen_model::job::ReconcileChoice;
+use tumen_model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, EvalId, EvalTrigger, Evaluation,
     NodeStatus, TaskGroup, Timestamp,
 };

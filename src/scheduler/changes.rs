@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::model::diff::DesiredUpdates;
-use crate::model::plan::DeploymentUpdate;
-use crate::model::{
+use tumen_model::diff::DesiredUpdates;
+use tumen_model::plan::DeploymentUpdate;
+use tumen_model::{
     AllocClientStatus, AllocId, Allocation, Deployment, DeploymentGroup, DeploymentId, EvalId,
     Evaluation, Job, NodeId,
 };
@@ -24,15 +24,13 @@ pub(super) struct JobChanges {
 
 /// Nomad's descriptions of stops. Clients match on some of them.
 pub(super) mod description {
-    pub(in crate::scheduler) const NOT_NEEDED: &str = "alloc not needed due to job update";
-    pub(in crate::scheduler) const UPDATING: &str = "alloc is being updated due to job update";
-    pub(in crate::scheduler) const MIGRATING: &str = "alloc is being migrated";
-    pub(in crate::scheduler) const LOST: &str = "alloc is lost since its node is down";
-    pub(in crate::scheduler) const UNKNOWN: &str =
-        "alloc is unknown since its node is disconnected";
-    pub(in crate::scheduler) const RESCHEDULED: &str = "alloc was rescheduled because it failed";
-    pub(in crate::scheduler) const RECONNECTED: &str =
-        "alloc not needed due to disconnected client reconnect";
+    pub(crate) const NOT_NEEDED: &str = "alloc not needed due to job update";
+    pub(crate) const UPDATING: &str = "alloc is being updated due to job update";
+    pub(crate) const MIGRATING: &str = "alloc is being migrated";
+    pub(crate) const LOST: &str = "alloc is lost since its node is down";
+    pub(crate) const UNKNOWN: &str = "alloc is unknown since its node is disconnected";
+    pub(crate) const RESCHEDULED: &str = "alloc was rescheduled because it failed";
+    pub(crate) const RECONNECTED: &str = "alloc not needed due to disconnected client reconnect";
 }
 
 /// An allocation to stop, or only to mark.

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use regex::Regex;
 
-use crate::model::reference::quoted_key;
-use crate::model::{Node, Operand, go_regex};
+use tumen_model::reference::quoted_key;
+use tumen_model::{Node, Operand, go_regex};
 
 /// Resolves one side of a constraint: the node's value for `${…}`, `None` if it has none; any other
 /// text is a literal.
@@ -81,8 +81,8 @@ impl ConstraintChecker {
             Operand::Greater => order(left, right) == Some(Ordering::Greater),
             Operand::GreaterOrEqual => order(left, right).is_some_and(Ordering::is_ge),
             Operand::Regexp => self.matches(left, right),
-            Operand::Version => crate::model::version::satisfies(left, right, false),
-            Operand::Semver => crate::model::version::satisfies(left, right, true),
+            Operand::Version => tumen_model::version::satisfies(left, right, false),
+            Operand::Semver => tumen_model::version::satisfies(left, right, true),
             Operand::SetContains | Operand::SetContainsAll => {
                 items(right).all(|wanted| items(left).any(|has| has == wanted))
             }

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::model::cores::{CoreSet, NumaAffinity};
-use crate::model::resources::Amounts;
-use crate::model::{AllocatedResources, Node, TaskGroup};
+use tumen_model::cores::{CoreSet, NumaAffinity};
+use tumen_model::resources::Amounts;
+use tumen_model::{AllocatedResources, Node, TaskGroup};
 
 /// The tasks of a group that ask for cores.
 pub(super) struct CoreRequests<'a>(Vec<Request<'a>>);
@@ -89,8 +89,8 @@ fn take(free: &mut [CoreSet], count: usize, numa: NumaAffinity) -> Option<CoreSe
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::cores::text;
-    use crate::state::testing::{job, node};
+    use tumen_model::cores::text;
+    use tumen_model::testing::{job, node};
 
     /// The cores that tasks with these requests get on a node with three NUMA nodes.
     fn assign(requests: &[(u32, NumaAffinity)], used: &[u16]) -> Option<Vec<String>> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::{Job, Task, TaskGroup};
+use tumen_model::{Job, Task, TaskGroup};
 
 /// Whether the update from `old` to `new` must replace the allocations of `group`.
 pub(super) fn is_destructive(old: &Job, new: &Job, group: &str) -> bool {

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::constraints::{ConstraintChecker, resolve};
-use crate::model::device::{AllocatedDevices, DeviceRequest, NodeDevices};
-use crate::model::{Affinity, Constraint, Node, TaskGroup};
+use tumen_model::device::{AllocatedDevices, DeviceRequest, NodeDevices};
+use tumen_model::{Affinity, Constraint, Node, TaskGroup};
 
 /// The requests of a group, with their tasks.
 pub(super) struct DeviceRequests<'a>(Vec<(&'a str, &'a DeviceRequest)>);
@@ -69,7 +69,7 @@ fn compare(
     node: &Node,
     devices: &NodeDevices,
     left: &str,
-    operand: crate::model::Operand,
+    operand: tumen_model::Operand,
     right: &str,
 ) -> bool {
     let value = |target| device_value(devices, target).or_else(|| resolve(node, target));
@@ -122,8 +122,8 @@ fn base_units(text: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Operand;
-    use crate::state::testing::{job, node};
+    use tumen_model::Operand;
+    use tumen_model::testing::{job, node};
 
     fn gpus(model: &str, memory: &str, ids: &[&str]) -> NodeDevices {
         NodeDevices {

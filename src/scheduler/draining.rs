@@ -9,7 +9,7 @@ use std::iter::successors;
 use std::sync::Arc;
 
 use super::alloc_sets::AllocSets;
-use crate::model::{AllocId, Allocation, ClusterView};
+use tumen_model::{AllocId, Allocation, ClusterView};
 
 /// The draining allocations of a group, by the state of their replacement.
 #[derive(Default)]

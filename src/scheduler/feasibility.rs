@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use super::constraints::{ConstraintChecker, is_unique, resolve};
 use super::devices::DeviceRequests;
-use crate::model::job::NETWORK_DRIVER;
-use crate::model::node::{CNI_ATTRIBUTE, NFTABLES_ATTRIBUTE};
-use crate::model::resources::{Network, NetworkMode, PortRequest};
-use crate::model::volume::{VolumeClaim, VolumeRequest};
-use crate::model::{
+use tumen_model::job::NETWORK_DRIVER;
+use tumen_model::node::{CNI_ATTRIBUTE, NFTABLES_ATTRIBUTE};
+use tumen_model::resources::{Network, NetworkMode, PortRequest};
+use tumen_model::volume::{VolumeClaim, VolumeRequest};
+use tumen_model::{
     AllocMetric, Allocation, ClusterView, Constraint, Job, Namespace, Node, Operand, TaskGroup,
     glob, pool,
 };

@@ -4,7 +4,7 @@ use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 use uuid::Uuid;
 
-use crate::model::{AllocId, DeploymentId, EvalId};
+use tumen_model::{AllocId, DeploymentId, EvalId};
 
 /// A seeded source of ids and of random numbers.
 pub(crate) struct Ids {

@@ -11,9 +11,9 @@ use super::preemption;
 use super::proposed_nodes::ProposedNodes;
 use super::rank::{PlacementRequest, Ranker};
 use super::reschedule::next_tracker;
-use crate::model::plan::PlannedStop;
-use crate::model::quota::{QuotaAmounts, QuotaHit, QuotaUsage};
-use crate::model::{
+use tumen_model::plan::PlannedStop;
+use tumen_model::quota::{QuotaAmounts, QuotaHit, QuotaUsage};
+use tumen_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, AllocMetric, AllocatedResources, Allocation,
     ClusterView, DeploymentHealth, DeploymentId, DesiredTransition, Evaluation, Index, Job, Node,
     NodeId, Plan, SmallMap, TaskGroup, Timestamp, alloc,

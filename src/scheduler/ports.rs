@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::ids::Ids;
-use crate::model::host_network::HostNetwork;
-use crate::model::resources::PortRequest;
-use crate::model::{AllocatedPort, Node, NodeUsage, TaskGroup};
+use tumen_model::host_network::HostNetwork;
+use tumen_model::resources::PortRequest;
+use tumen_model::{AllocatedPort, Node, NodeUsage, TaskGroup};
 
 /// The range of dynamic ports on nodes that configure none.
 const DYNAMIC_DEFAULT: (u16, u16) = (20_000, 32_000);

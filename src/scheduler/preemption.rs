@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use super::proposed_nodes::ProposedNodes;
 use super::rank::{PlacementRequest, Ranker};
-use crate::model::metric::{NodeScore, Scorer};
-use crate::model::{Allocation, ClusterView, Job, Node, NodeId, Plan, SmallMap};
+use tumen_model::metric::{NodeScore, Scorer};
+use tumen_model::{Allocation, ClusterView, Job, Node, NodeId, Plan, SmallMap};
 
 /// How much more important than its victims a job must be.
 const PRIORITY_DELTA: u8 = 10;

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::model::proposed_usage::ProposedUsage;
-use crate::model::{AllocatedResources, Allocation, ClusterView, NodeId, NodeUsage};
+use tumen_model::proposed_usage::ProposedUsage;
+use tumen_model::{AllocatedResources, Allocation, ClusterView, NodeId, NodeUsage};
 
 /// The nodes with the changes of the plan so far.
 pub(super) struct ProposedNodes<'a> {

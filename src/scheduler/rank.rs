@@ -17,12 +17,12 @@ use super::ports::{PortConflict, PortRequests};
 use super::proposed_nodes::ProposedNodes;
 use super::ranked_node::{NodeQueue, RankedNode, Score};
 use super::spread::Spreads;
-use crate::model::cores::CoreSet;
-use crate::model::metric::{NodeScore, Scorer};
-use crate::model::resources::Amounts;
-use crate::model::view::Algorithm;
-use crate::model::volume::VolumeClaim;
-use crate::model::{
+use tumen_model::cores::CoreSet;
+use tumen_model::metric::{NodeScore, Scorer};
+use tumen_model::resources::Amounts;
+use tumen_model::view::Algorithm;
+use tumen_model::volume::VolumeClaim;
+use tumen_model::{
     Affinity, AllocMetric, AllocatedResources, AllocatedTask, Allocation, ClusterView, Job,
     Namespace, Node, NodeId, NodeUsage, SmallMap, TaskGroup,
 };

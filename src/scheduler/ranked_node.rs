@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-use crate::model::metric::{NodeScore, Scorer};
-use crate::model::{AllocMetric, NodeId};
+use tumen_model::metric::{NodeScore, Scorer};
+use tumen_model::{AllocMetric, NodeId};
 
 /// What the parts of a score are for.
 const SCORERS: [Scorer; 5] = [

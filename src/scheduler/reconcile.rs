@@ -11,9 +11,9 @@ use super::changes::JobChanges;
 use super::feasibility::Candidates;
 use super::ids::Ids;
 use super::{reconcile_group, reconcile_system};
-use crate::model::deployment::description;
-use crate::model::plan::DeploymentUpdate;
-use crate::model::{
+use tumen_model::deployment::description;
+use tumen_model::plan::DeploymentUpdate;
+use tumen_model::{
     Allocation, ClusterView, Deployment, DeploymentGroup, DeploymentStatus, Evaluation, Job,
     SmallMap, Timestamp,
 };

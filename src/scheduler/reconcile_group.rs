@@ -16,7 +16,7 @@ use super::draining::Draining;
 use super::feasibility;
 use super::ids::Ids;
 use super::reconcile::{Context, is_of_version};
-use crate::model::{
+use tumen_model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, DeploymentGroup, DeploymentStatus,
     NodeStatus, TaskGroup, Timestamp,
 };

@@ -17,8 +17,8 @@ use super::feasibility::{
 use super::ids::Ids;
 use super::reconcile::{Context, is_of_version};
 use super::reconcile_group::deployment_group;
-use crate::model::alloc::alloc_name;
-use crate::model::{
+use tumen_model::alloc::alloc_name;
+use tumen_model::{
     AllocClientStatus, Allocation, DeploymentGroup, DeploymentStatus, EvalTrigger, Evaluation,
     Node, NodeId, TaskGroup,
 };

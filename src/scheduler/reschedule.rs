@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::model::job::{DelayFunction, ReschedulePolicy};
-use crate::model::{Allocation, RescheduleEvent, Timestamp};
+use tumen_model::job::{DelayFunction, ReschedulePolicy};
+use tumen_model::{Allocation, RescheduleEvent, Timestamp};
 
 /// How many events the tracker keeps if attempts are unlimited.
 const TRACKER_EVENTS_MAX: usize = 5;
@@ -121,7 +121,7 @@ pub(super) fn next_tracker(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{AllocId, NodeId};
+    use tumen_model::{AllocId, NodeId};
 
     const SECOND: i64 = 1_000_000_000;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::constraints::resolve;
-use crate::model::{Job, Node, Spread, TaskGroup};
+use tumen_model::{Job, Node, Spread, TaskGroup};
 
 /// The `spread` blocks that apply to a group, with the distribution so far.
 pub(super) struct Spreads<'a> {

@@ -8,14 +8,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::{Ctx, identity};
-use crate::auth::policy::Policy;
-use crate::auth::{Acl, Workload};
-use crate::model::access::Secret;
-use crate::model::acl::{ANONYMOUS, AclPolicy, AclToken};
-use crate::model::operation::NodeCredentials;
-use crate::model::{AllocId, Allocation, Caller, ClusterView, Index, JobId, NodeId};
-use crate::rpc::api::ApiError;
-use crate::state::{Key, Snapshot, Table};
+use tumen_auth::policy::Policy;
+use tumen_auth::{Acl, Workload};
+use tumen_model::access::Secret;
+use tumen_model::acl::{ANONYMOUS, AclPolicy, AclToken};
+use tumen_model::operation::NodeCredentials;
+use tumen_model::{AllocId, Allocation, Caller, ClusterView, Index, JobId, NodeId};
+use tumen_rpc::api::ApiError;
+use tumen_state::{Key, Snapshot, Table};
 
 /// How many combinations of policies are kept.
 const CACHED_MAX: usize = 1000;

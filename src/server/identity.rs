@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{Ctx, secrets};
-use crate::auth::jwt;
-use crate::model::access::Jwt;
-use crate::model::claims::ExtraClaims;
-use crate::model::identity::{AUDIENCE, Identity};
-use crate::model::root_key::RootKey;
-use crate::model::{Caller, Timestamp};
-use crate::state::Snapshot;
+use tumen_auth::jwt;
+use tumen_model::access::Jwt;
+use tumen_model::claims::ExtraClaims;
+use tumen_model::identity::{AUDIENCE, Identity};
+use tumen_model::root_key::RootKey;
+use tumen_model::{Caller, Timestamp};
+use tumen_state::Snapshot;
 
 /// How much the clocks of two servers may differ, in seconds.
 const CLOCK_SKEW: i64 = 60;
@@ -192,7 +192,7 @@ pub(super) fn seconds(time: Timestamp) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use tumen_env::Env;
 
     fn key(n: u8) -> RootKey {
         RootKey {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Ctx;
-use crate::model::{Allocation, ClusterView, EvalTrigger, Evaluation, JobKey, NodeId};
-use crate::state::Snapshot;
+use tumen_model::{Allocation, ClusterView, EvalTrigger, Evaluation, JobKey, NodeId};
+use tumen_state::Snapshot;
 
 /// One evaluation per job that has allocations on the node which have not ended.
 pub(super) fn node_evals(

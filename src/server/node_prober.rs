@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::env::Clock;
-use crate::model::{MemberStatus, Members, Node};
-use crate::rpc::{CallError, NodeRequest, Pool, request_node};
+use tumen_env::Clock;
+use tumen_model::{MemberStatus, Members, Node};
+use tumen_rpc::{CallError, NodeRequest, Pool, request_node};
 
 /// How many pings may time out before an agent counts as not responding, and the timeout of each.
 const TIMEOUTS_MAX: u32 = 2;

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::model::quota::QuotaUsage;
-use crate::model::view::SchedulerConfig;
-use crate::model::volume::VolumeClaim;
-use crate::model::{
+use tumen_model::quota::QuotaUsage;
+use tumen_model::view::SchedulerConfig;
+use tumen_model::volume::VolumeClaim;
+use tumen_model::{
     AllocId, Allocation, ChildCounts, ClusterView, Deployment, Index, Job, JobKey, Namespace, Node,
     NodeId, NodeUsage, Plan,
 };
-use crate::state::Snapshot;
+use tumen_state::Snapshot;
 
 /// A snapshot with changes.
 pub(super) struct PlanningView<'a> {

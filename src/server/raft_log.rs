@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
-use crate::consensus::{Consensus, Leader, Leadership, ProposeError, ReadError};
-use crate::model::{ClusterView, Index};
-use crate::rpc::api::{ApiError, RaftServer, RaftView};
-use crate::state::{Applied, Command, Store};
+use tumen_consensus::{Consensus, Leadership, ProposeError, ReadError};
+use tumen_model::{ClusterView, Index};
+use tumen_rpc::api::{RaftServer, RaftView};
+use tumen_state::{Applied, Command, Store};
 
 /// The replicated log and this server's copy of the state: [`Consensus`], or a fake for tests.
 pub trait RaftLog: Send + Sync {
@@ -72,39 +72,6 @@ impl RaftLog for Consensus {
             term: status.term,
             leader: servers.iter().find(|s| s.leader).map(|s| s.addr),
             servers,
-        }
-    }
-}
-
-/// The error for a call that only the leader can process.
-pub(super) fn not_leader(leader: Option<&Leader>) -> ApiError {
-    ApiError::NotLeader {
-        hint: leader.and_then(|leader| leader.rpc.parse().ok()),
-    }
-}
-
-impl From<ProposeError> for ApiError {
-    fn from(error: ProposeError) -> Self {
-        match error {
-            ProposeError::NotLeader { hint } => not_leader(hint.as_ref()),
-            ProposeError::Unknown => Self::Unknown("leadership was lost".to_string()),
-            ProposeError::TooLarge { .. }
-            | ProposeError::Encode(_)
-            | ProposeError::NeedsLevel(_) => Self::Refused(error.to_string()),
-            ProposeError::Storage(why) => {
-                Self::Stopped(format!("{why} (whether the change was made is unknown)"))
-            }
-            ProposeError::Stopped => Self::Stopped(error.to_string()),
-        }
-    }
-}
-
-impl From<ReadError> for ApiError {
-    fn from(error: ReadError) -> Self {
-        match error {
-            ReadError::NotLeader { hint } => not_leader(hint.as_ref()),
-            ReadError::NoQuorum => Self::NoLeader,
-            ReadError::Storage(_) | ReadError::Stopped => Self::Stopped(error.to_string()),
         }
     }
 }

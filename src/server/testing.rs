@@ -7,11 +7,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::raft_log::RaftLog;
-use crate::consensus::{Leadership, ProposeError, ReadError};
-use crate::model::level::EncodeError;
-use crate::model::{ClusterView, Index};
-use crate::rpc::api::RaftView;
-use crate::state::{Applied, Change, Command, Store};
+use tumen_consensus::{Leadership, ProposeError, ReadError};
+use tumen_model::level::EncodeError;
+use tumen_model::{ClusterView, Index};
+use tumen_rpc::api::RaftView;
+use tumen_state::{Applied, Change, Command, Store};
 
 /// The log of a single server.
 pub(crate) struct SingleNodeLog {

@@ -11,22 +11,22 @@ use uuid::Uuid;
 use super::acl_command::{AclChange, AclGarbage};
 use super::pack::StoredPlan;
 use super::variable_command::{ReencryptedItems, RootKeyChange, VariableChange};
-use crate::model::acl::AclObjects;
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::child_job::Dispatched;
-use crate::model::deployment::Deployment;
-use crate::model::job::JobSubmission;
-use crate::model::level::{DecodeError, EncodeError, UnitSince, VariantSince};
-use crate::model::namespace::NamespaceWrite;
-use crate::model::node::{Drain, DrainStatus, NodeEvent};
-use crate::model::operation::*;
-use crate::model::plan::{DeploymentUpdate, PlanResult};
-use crate::model::pool::NodePool;
-use crate::model::replication::Replicated;
-use crate::model::scaling::ScalingNote;
-use crate::model::validation_error;
-use crate::model::view::SchedulerConfig;
-use crate::model::{
+use tumen_model::acl::AclObjects;
+use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::child_job::Dispatched;
+use tumen_model::deployment::Deployment;
+use tumen_model::job::JobSubmission;
+use tumen_model::level::{DecodeError, EncodeError, UnitSince, VariantSince};
+use tumen_model::namespace::NamespaceWrite;
+use tumen_model::node::{Drain, DrainStatus, NodeEvent};
+use tumen_model::operation::*;
+use tumen_model::plan::{DeploymentUpdate, PlanResult};
+use tumen_model::pool::NodePool;
+use tumen_model::replication::Replicated;
+use tumen_model::scaling::ScalingNote;
+use tumen_model::validation_error;
+use tumen_model::view::SchedulerConfig;
+use tumen_model::{
     AllocId, AllocUpdate, DeploymentId, DesiredTransition, EvalId, Evaluation, Index, Job, JobId,
     JobKey, Level, Node, NodeId, NodeStatus, RequestId, Timestamp, VariableMeta,
 };
@@ -75,7 +75,7 @@ impl Command {
 }
 
 /// What a command changes. Payloads that are the same as in the request are in
-/// [`operation`](crate::model::operation).
+/// [`operation`](tumen_model::operation).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Change {
     /// Changes nothing. A new leader commits it to learn what earlier leaders committed.

@@ -17,14 +17,14 @@ use super::tables::job::JobRow;
 use super::tables::request::CompletedRequest;
 use super::tables::restore_upload::RestoreUpload;
 use super::tables::variable::StoredVariable;
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::level::Since;
-use crate::model::namespace::NamespaceSpec;
-use crate::model::pool::NodePool;
-use crate::model::quota::Quota;
-use crate::model::root_key::RootKeyMeta;
-use crate::model::view::SchedulerConfig;
-use crate::model::{
+use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::level::Since;
+use tumen_model::namespace::NamespaceSpec;
+use tumen_model::pool::NodePool;
+use tumen_model::quota::Quota;
+use tumen_model::root_key::RootKeyMeta;
+use tumen_model::view::SchedulerConfig;
+use tumen_model::{
     Deployment, Evaluation, Index, Job, JobKey, Level, Node, ServiceRegistration, Timestamp,
 };
 

@@ -8,10 +8,10 @@ use std::collections::VecDeque;
 use parking_lot::Mutex;
 
 use super::{Applied, Change, Key, Snapshot, Table};
-use crate::model::access::Secret;
-use crate::model::acl::AclToken;
-use crate::model::event::{Event, EventObject};
-use crate::model::{ClusterView, Index, ServiceRegistration};
+use tumen_model::access::Secret;
+use tumen_model::acl::AclToken;
+use tumen_model::event::{Event, EventObject};
+use tumen_model::{ClusterView, Index, ServiceRegistration};
 
 /// How many events are kept.
 const EVENTS_MAX: usize = 2000;
@@ -241,9 +241,9 @@ impl Found {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::event::{EventFilter, Topic};
-    use crate::state::testing::{job, node, uuid};
-    use crate::state::{Command, JobRegistration, Store};
+    use crate::{Command, JobRegistration, Store};
+    use tumen_model::event::{EventFilter, Topic};
+    use tumen_model::testing::{job, node, uuid};
 
     /// The events of the topics in `filter`, as `index topic type key`.
     fn events(store: &Store, after: Index, topics: &[(Topic, &str)]) -> Vec<String> {
@@ -266,7 +266,7 @@ mod tests {
     fn changed_and_deleted_objects_have_events() {
         let store = Store::new();
         let change = |index, change| {
-            store.apply(index, &Command::new(crate::model::Timestamp(1), change));
+            store.apply(index, &Command::new(tumen_model::Timestamp(1), change));
         };
         let register = |id: &str| {
             Change::RegisterJob(JobRegistration {

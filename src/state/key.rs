@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::level::{UnitSince, VariantSince};
-use crate::model::{AllocId, DeploymentId, EvalId, JobKey, Level, Namespace, NodeId};
+use tumen_model::level::{UnitSince, VariantSince};
+use tumen_model::{AllocId, DeploymentId, EvalId, JobKey, Level, Namespace, NodeId};
 
 /// A kind of object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::model::job::JobSpec;
-use crate::model::{AllocatedResources, Allocation, Job, JobKey, JobType, Plan, Timestamp};
+use tumen_model::job::JobSpec;
+use tumen_model::{AllocatedResources, Allocation, Job, JobKey, JobType, Plan, Timestamp};
 
 /// A plan, encoded with each job once.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

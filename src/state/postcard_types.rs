@@ -1,10 +1,10 @@
-//! The types that this layer stores with postcard; see `released_types`.
+//! The types that this crate stores with postcard; see `tests/released`.
 
 use super::command::Command;
 use super::dump::Dump;
-use crate::type_tracer::Tracer;
+use tumen_model::level::Roots;
 
-pub(crate) fn trace(tracer: &mut Tracer) {
-    tracer.root::<Command>("command");
-    tracer.root::<Dump>("state snapshot");
+pub fn list(roots: &mut impl Roots) {
+    roots.root::<Command>("command");
+    roots.root::<Dump>("state snapshot");
 }

@@ -8,7 +8,7 @@ use imbl::ordmap::DiffItem;
 use super::snapshot::Snapshot;
 use super::tables::changed_at::{JOB_ALLOCS, JobIndexes};
 use super::tables::job::Jobs;
-use crate::model::JobKey;
+use tumen_model::JobKey;
 
 /// The jobs of one state, to be compared with those of another. It keeps the old rows of jobs in
 /// memory, but no allocations.
@@ -47,10 +47,10 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::state::tables::Tables;
-    use crate::state::tables::job::JobRow;
-    use crate::state::testing::job;
-    use crate::state::{Key, State};
+    use crate::tables::Tables;
+    use crate::tables::job::JobRow;
+    use crate::{Key, State};
+    use tumen_model::testing::job;
 
     /// More than a node of the persistent maps holds, so that most are shared.
     const JOBS: usize = 2_000;

@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::dump::Content;
 use super::pack::WithoutJob;
 use super::tables::Tables;
-use crate::model::Level;
+use tumen_model::Level;
 
 /// How many rows of a table are encoded at most. The others are taken to be as large on average.
 const SAMPLE: usize = 200;
@@ -59,10 +59,10 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::model::task::{TaskEvent, TaskPhase, TaskState};
-    use crate::model::{AllocClientStatus, EvalId, Job, SmallMap, Timestamp};
-    use crate::state::State;
-    use crate::state::testing::{alloc, job, node, uuid};
+    use crate::State;
+    use tumen_model::task::{TaskEvent, TaskPhase, TaskState};
+    use tumen_model::testing::{alloc, job, node, uuid};
+    use tumen_model::{AllocClientStatus, EvalId, Job, SmallMap, Timestamp};
 
     const ALLOCS: usize = 1_000;
 

@@ -13,15 +13,16 @@ use super::tables::acl::AclTables;
 use super::tables::job::JobRow;
 use super::tables::variable::StoredVariable;
 use super::tables::{QUOTA_CLASS, Tables, quota_class};
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::job::JobSubmission;
-use crate::model::namespace::NamespaceSpec;
-use crate::model::pool::NodePool;
-use crate::model::quota::{Quota, QuotaAmounts, QuotaUsage};
-use crate::model::root_key::RootKeyMeta;
-use crate::model::view::SchedulerConfig;
-use crate::model::volume::VolumeClaim;
-use crate::model::{
+use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::job::JobSubmission;
+use tumen_model::namespace::NamespaceSpec;
+use tumen_model::pool::NodePool;
+use tumen_model::quota::{Quota, QuotaAmounts, QuotaUsage};
+use tumen_model::root_key::RootKeyMeta;
+use tumen_model::view::EvalReader;
+use tumen_model::view::SchedulerConfig;
+use tumen_model::volume::VolumeClaim;
+use tumen_model::{
     AllocId, Allocation, ChildCounts, ClusterView, Deployment, DeploymentId, EvalId, Evaluation,
     Index, Job, JobKey, Level, Namespace, Node, NodeId, NodeUsage, RequestId, ServiceHealth,
     ServiceRegistration, Timestamp,
@@ -35,7 +36,7 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// How many snapshots of exactly this state exist. Each keeps what has changed since in memory.
-    #[cfg(test)]
+    #[doc(hidden)]
     pub fn holders(&self) -> usize {
         Arc::strong_count(&self.tables)
     }
@@ -352,6 +353,16 @@ impl Snapshot {
     /// The configuration of autopilot.
     pub fn autopilot_config(&self) -> AutopilotConfig {
         self.tables.autopilot
+    }
+}
+
+impl EvalReader for Snapshot {
+    fn eval(&self, id: EvalId) -> Option<Arc<Evaluation>> {
+        Snapshot::eval(self, id)
+    }
+
+    fn of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>> {
+        self.evals_of_job(key)
     }
 }
 

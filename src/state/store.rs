@@ -8,9 +8,9 @@ use super::event_log::EventLog;
 use super::key::Key;
 use super::watch::{WatchRegistry, Watcher};
 use super::{Applied, Change, Command, Snapshot, State};
-use crate::model::Index;
-use crate::model::event::Event;
-use crate::model::failpoints::Failpoint;
+use tumen_model::Index;
+use tumen_model::event::Event;
+use tumen_model::failpoints::Failpoint;
 
 /// A shared state. Cloning shares it.
 ///

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::testing::{alloc, deployment, eval, job, node, uuid};
 use super::*;
-use crate::model::operation::*;
-use crate::model::plan::{DeploymentUpdate, PlannedStop};
-use crate::model::{
+use tumen_model::operation::*;
+use tumen_model::plan::{DeploymentUpdate, PlannedStop};
+use tumen_model::testing::{alloc, deployment, eval, job, node, uuid};
+use tumen_model::{
     AllocClientStatus, AllocId, AllocUpdate, Allocation, ClusterView, DeploymentId,
     DeploymentStatus, DesiredTransition, EvalId, EvalStatus, Job, JobKey, JobStatus, NodeId,
     NodeStatus, Plan, RequestId, ServiceHealth, ServiceRegistration, SmallMap, Timestamp,
@@ -662,7 +662,7 @@ fn allocations_on_a_returned_node_hold_resources_until_its_client_reports() {
     };
     state.apply(1, &at(1, announce()));
     let old = Allocation {
-        desired: crate::model::AllocDesiredStatus::Stop,
+        desired: tumen_model::AllocDesiredStatus::Stop,
         client_status: AllocClientStatus::Lost,
         ..alloc(7, &job, &machine, EvalId(uuid(8)))
     };
@@ -713,7 +713,7 @@ fn an_older_plan_does_not_mark_a_complete_allocation_as_lost() {
 /// never ended for the servers.
 #[test]
 fn an_outdated_update_changes_nothing() {
-    use crate::model::task::{TaskEvent, TaskState};
+    use tumen_model::task::{TaskEvent, TaskState};
 
     let mut state = State::new();
     let (job, machine) = (Arc::new(job("web", 1)), node(1));

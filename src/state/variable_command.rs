@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::model::root_key::RootKeyMeta;
-use crate::model::variable::{SealedItems, VariableLock};
-use crate::model::{Index, Namespace};
+use tumen_model::root_key::RootKeyMeta;
+use tumen_model::variable::{SealedItems, VariableLock};
+use tumen_model::{Index, Namespace};
 
 /// A change of one variable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -102,9 +102,9 @@ impl Drop for Watcher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::NodeId;
-    use crate::state::key::Table;
+    use crate::key::Table;
     use futures_util::FutureExt;
+    use tumen_model::NodeId;
 
     #[test]
     fn only_watchers_of_changed_keys_wake() {

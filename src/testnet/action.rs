@@ -12,8 +12,8 @@ use super::node_signal::{NodeSignal, NodeSignalError, signal_nodes};
 use super::reader::suggestion;
 use super::registry::{Record, Registry, RegistryError};
 use super::up::{Starter, UpError};
-use crate::env::Entropy;
-use crate::env::faults::{DiskFault, Link};
+use tumen_env::Entropy;
+use tumen_env::faults::{DiskFault, Link};
 
 /// Default extra delay of each operation on a slow disk.
 const SLOW_DISK_DELAY: Duration = Duration::from_millis(100);

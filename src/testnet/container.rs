@@ -29,9 +29,9 @@ use tokio_util::sync::CancellationToken;
 use super::process::{ExitFuture, Launch};
 use super::program;
 use super::registry::{NodeRecord, Record, Role};
-use crate::client::driver::docker::commands;
-use crate::env::TaskSet;
-use crate::env::archive::dir_header;
+use tumen_drivers::docker::commands;
+use tumen_env::TaskSet;
+use tumen_env::archive::dir_header;
 
 const IMAGE: (&str, &str) = ("local/tumen-node", "1");
 /// Label with the directory of the testnet or node.

@@ -13,11 +13,11 @@ use super::container::ContainerError;
 use super::process::{self, ProcessIdentity, StopError};
 use super::registry::{NodeRecord, Phase, Record, Registry, RegistryError, Role};
 use super::up::{UpError, unknown_node};
-use crate::client::driver::{docker, exec};
-use crate::client::load_existing_identity;
-use crate::env::real::{RealClock, remove_tree};
-use crate::env::{Clock, Env};
-use crate::model::NodeId;
+use tumen_client::load_existing_identity;
+use tumen_drivers::{docker, exec};
+use tumen_env::real::{RealClock, remove_tree};
+use tumen_env::{Clock, Env};
+use tumen_model::NodeId;
 
 /// Why something was not removed.
 #[derive(Debug, thiserror::Error)]

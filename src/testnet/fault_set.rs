@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::node_selector::{NodeSelector, SelectError};
 use super::registry::Record;
-use crate::env::faults::{DiskFault, Faults, Link};
+use tumen_env::faults::{DiskFault, Faults, Link};
 
 /// All injected faults. Part of the testnet's record.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -256,7 +256,7 @@ impl FaultSet {
 pub fn format_clock_offset(nanos: i64) -> String {
     let sign = if nanos < 0 { '-' } else { '+' };
     let length = std::time::Duration::from_nanos(nanos.unsigned_abs());
-    format!("{sign}{}", crate::model::duration::format(length))
+    format!("{sign}{}", tumen_model::duration::format(length))
 }
 
 /// A disk's state in the syntax of the command.
@@ -274,9 +274,9 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::env::Env;
-    use crate::testnet::node_selector::tests::record;
-    use crate::testnet::registry::Registry;
+    use crate::node_selector::tests::record;
+    use crate::registry::Registry;
+    use tumen_env::Env;
 
     type Make = fn(&NodeSelector<'_>, &str) -> Result<NetworkFault, NetworkFaultError>;
 

@@ -12,8 +12,8 @@ use super::address::Layout;
 use super::fault_set::{FaultSet, NetworkFaultError};
 use super::process;
 use super::registry::{NodeRecord, Record, Registry, RegistryError};
-use crate::env::faults::control::{self, ControlError};
-use crate::env::{Clock, real::RealClock};
+use tumen_env::faults::control::{self, ControlError};
+use tumen_env::{Clock, real::RealClock};
 
 /// How long to wait for a starting node to listen, and the delay between attempts.
 const START_TIMEOUT: Duration = Duration::from_secs(10);

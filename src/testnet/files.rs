@@ -165,8 +165,8 @@ fn quoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::config::settings::{self, Settings};
-    use crate::agent::config::{Config, HostInfo};
+    use tumen_agent::config::settings::{self, Settings};
+    use tumen_agent::config::{Config, HostInfo};
 
     fn addrs(host: u8) -> Addrs {
         let at = |port| SocketAddr::from(([127, 0, 10, host], port));

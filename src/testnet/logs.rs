@@ -93,8 +93,8 @@ fn timestamp(line: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testnet::address::Addrs;
-    use crate::testnet::registry::Role;
+    use crate::address::Addrs;
+    use crate::registry::Role;
 
     fn node(name: &str, role: Role) -> NodeRecord {
         let at = |port| std::net::SocketAddr::from(([127, 0, 10, 1], port));

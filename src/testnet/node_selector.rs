@@ -4,8 +4,8 @@ use super::process::{self, ProcessIdentity};
 use super::reader::suggestion;
 use super::registry::{Record, Registry, Role};
 use super::view;
-use crate::env::Entropy;
-use crate::model::glob;
+use tumen_env::Entropy;
+use tumen_model::glob;
 
 const LEADER: &str = "leader";
 const FOLLOWERS: &str = "followers";
@@ -150,12 +150,12 @@ impl<'a> NodeSelector<'a> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::env::Env;
-    use crate::testnet::address::{self, PortState};
-    use crate::testnet::registry::{NodeRecord, Phase};
+    use crate::address::{self, PortState};
+    use crate::registry::{NodeRecord, Phase};
+    use tumen_env::Env;
 
     /// A record with three servers and three clients.
-    pub(in crate::testnet) fn record() -> Record {
+    pub(crate) fn record() -> Record {
         let (layout, addrs) = address::allocate(3, 3, &[10], &|_| PortState::Free).unwrap();
         let names = ["s1", "s2", "s3", "c1", "c2", "c3"];
         let nodes = names

@@ -4,7 +4,7 @@ use futures_util::future::try_join_all;
 
 use super::process::{self, ProcessIdentity, StopError};
 use super::registry::Registry;
-use crate::env::real::RealClock;
+use tumen_env::real::RealClock;
 
 /// A signal to a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

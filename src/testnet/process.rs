@@ -18,9 +18,9 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::program;
-use crate::client::driver::process::{Process, wait_for_exit};
-use crate::env::faults::{Faults, control};
-use crate::env::{Clock, timeout};
+use tumen_drivers::process::{Process, wait_for_exit};
+use tumen_env::faults::{Faults, control};
+use tumen_env::{Clock, timeout};
 
 /// Name of the hidden command.
 pub const DETACH: &str = "__detach";
@@ -189,7 +189,7 @@ impl Launch<'_> {
     pub fn variables(&self) -> io::Result<[(&'static str, OsString); 2]> {
         let faults = serde_json::to_string(self.faults)?;
         Ok([
-            (crate::agent::notify::SOCKET, self.ready.into()),
+            ("NOTIFY_SOCKET", self.ready.into()),
             (control::INITIAL_FAULTS, faults.into()),
         ])
     }
@@ -261,7 +261,7 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use tumen_env::Env;
 
     #[test]
     fn identities_differ_after_pid_reuse_and_reboot() {

@@ -5,7 +5,7 @@ use std::fmt;
 use hcl_edit::Span;
 use hcl_edit::structure::{Attribute, Body};
 
-use crate::model::closest_match;
+use tumen_model::closest_match;
 
 /// Suggests the known word closest to `word`, or lists all known words.
 pub fn suggestion(word: &str, known: &[&str]) -> String {

@@ -17,7 +17,7 @@ use super::fault_set::FaultSet;
 use super::mode::Mode;
 use super::process::{self, ProcessIdentity};
 use super::topology::{NAME_RULE, is_name};
-use crate::env::real::remove_tree;
+use tumen_env::real::remove_tree;
 
 const RECORD: &str = "testnet.json";
 const LOCK: &str = ".lock";

@@ -7,7 +7,7 @@ use super::api::ApiClient;
 use super::process;
 use super::registry::{NodeRecord, Record, Registry, Role};
 use super::view::{self, View};
-use crate::http::dto::node::NodeListStub;
+use tumen_dto::node::NodeListStub;
 
 /// Timeout of the servers' response; the status is reported without it.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -126,7 +126,7 @@ fn raft_status(name: &str, view: &View, leader: Option<&str>) -> (&'static str, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testnet::address::Addrs;
+    use crate::address::Addrs;
 
     fn node(name: &str, role: Role) -> NodeRecord {
         let at = |port| std::net::SocketAddr::from(([127, 0, 10, 1], port));

@@ -439,7 +439,7 @@ clients "web" {
 
     #[test]
     fn the_provided_topologies_are_valid() {
-        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("testnet");
+        let dir = tumen_test_support::root().join("testnet");
         let mut seen = 0;
         for entry in std::fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();

@@ -25,9 +25,9 @@ use super::process::{self, Launch, ProcessIdentity, StopError};
 use super::ready::{Ready, ReadyError};
 use super::registry::{NodeRecord, Phase, Record, Registry, RegistryError, Role};
 use super::topology::{Driver, NodeSpec, Topology};
-use crate::client::driver::docker;
-use crate::env::{Clock, real::RealClock};
-use crate::http::dto::node::NodeListStub;
+use tumen_drivers::docker;
+use tumen_dto::node::NodeListStub;
+use tumen_env::{Clock, real::RealClock};
 
 /// How long a testnet or node may take to start.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -309,7 +309,7 @@ impl Starter {
         let launched = nodes.iter().map(|node| self.launch_one(record, node));
         let launched = stream::iter(launched).buffer_unordered(CONCURRENT_STARTS);
         let launched = launched.try_collect::<()>();
-        match crate::env::timeout_at(&*self.clock, deadline, launched).await {
+        match tumen_env::timeout_at(&*self.clock, deadline, launched).await {
             Ok(launched) => launched,
             Err(_) => {
                 let names: BTreeSet<_> = nodes.iter().map(|n| n.name.clone()).collect();
@@ -380,7 +380,7 @@ impl Starter {
         loop {
             let left = deadline.saturating_duration_since(self.clock.now());
             let query = api.get_after("/v1/nodes", index, POLL_WAIT.min(left));
-            let Ok(response) = crate::env::timeout_at(&*self.clock, deadline, query).await else {
+            let Ok(response) = tumen_env::timeout_at(&*self.clock, deadline, query).await else {
                 return Err(self.timed_out(record, wanted.clone()));
             };
             let response = match response {

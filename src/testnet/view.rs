@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::api::ApiClient;
 use super::registry::NodeRecord;
-use crate::http::dto::agent::AgentSelf;
+use tumen_dto::agent::AgentSelf;
 
 /// Timeout of a response.
 const TIMEOUT: Duration = Duration::from_secs(2);

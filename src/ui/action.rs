@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::command::Command;
 use super::field::Field;
 use super::layout::content_hash;
-use crate::http::dto::page::ACT;
+use tumen_dto::page::ACT;
 
 /// The id of the note that a page shows after an action.
 pub(super) const DONE: &str = "done";

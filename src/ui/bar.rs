@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 
-use crate::model::Allocation;
-use crate::rpc::api::GroupSummary;
+use tumen_model::Allocation;
+use tumen_rpc::api::GroupSummary;
 
 /// The width of a bar in SVG units; the style sheet scales it.
 const WIDTH: f64 = 100.0;

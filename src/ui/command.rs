@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use maud::{Markup, Render, html};
 
-use crate::model::Namespace;
-pub(super) use crate::model::text::shell_word as quoted;
+use tumen_model::Namespace;
+pub(super) use tumen_model::text::shell_word as quoted;
 
 /// A line for the shell. Add flags before arguments.
 #[derive(Clone)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
-pub(super) use crate::http::dto::page::encoded;
-use crate::model::Timestamp;
+pub(super) use tumen_dto::page::encoded;
+use tumen_model::Timestamp;
 
 /// A status with its colour and symbol.
 pub(super) fn badge(status: &str) -> Markup {

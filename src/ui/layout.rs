@@ -8,9 +8,9 @@ use super::format::encoded;
 use super::live::LOADED;
 use super::patch::digest;
 use super::sign_in::{SIGN_IN, SIGN_OUT};
-use crate::http::dto::page::{Page, PageRequest};
-use crate::model::Caller;
-use crate::rpc::AgentInfo;
+use tumen_dto::page::{Page, PageRequest};
+use tumen_model::Caller;
+use tumen_rpc::AgentInfo;
 
 const STYLE: &str = include_str!("assets/style.css");
 const SCRIPT: &str = include_str!("assets/tumen.js");

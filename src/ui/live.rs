@@ -21,8 +21,8 @@ use maud::Markup;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::http::dto::page::PageRequest;
-use crate::rpc::{ApiError, NodeError};
+use tumen_dto::page::PageRequest;
+use tumen_rpc::{ApiError, NodeError};
 
 use super::logs::merged::{Merged, Selection};
 use super::logs::{self, Follow};

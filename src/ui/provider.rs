@@ -10,13 +10,13 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use url::form_urlencoded::{byte_serialize, parse};
 
 use super::Ui;
-use crate::http::dto::page::{Page, PageRequest};
-use crate::model::acl::{AclObjects, AclRead, AclWrite};
-use crate::model::sign_in::{
+use tumen_dto::page::{Page, PageRequest};
+use tumen_model::acl::{AclObjects, AclRead, AclWrite};
+use tumen_model::sign_in::{
     AuthKind, OidcAnswer, OidcRequest, SecretText, SignInObjects, SignInRead, SignInWrite,
 };
-use crate::model::{Caller, RequestId};
-use crate::rpc::{ApiError, Body, Call, CallResponse, Op, Query, Read};
+use tumen_model::{Caller, RequestId};
+use tumen_rpc::{ApiError, Body, Call, CallResponse, Op, Query, Read};
 
 pub(super) const BEGIN: &str = "/ui/sign-in/provider";
 pub(super) const END: &str = "/ui/settings/tokens";

@@ -8,7 +8,7 @@ use super::format::{badge, encoded};
 use super::source::Source;
 use super::table::{Column, Table, text};
 use super::{PageError, PageResult, View, body};
-use crate::rpc::Read;
+use tumen_rpc::Read;
 
 /// The maximum number of listed matches per type.
 const MATCHES_MAX: usize = 25;

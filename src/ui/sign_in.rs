@@ -4,10 +4,10 @@ use maud::{Markup, html};
 
 use super::format::encoded;
 use super::{PageError, Ui, View, provider};
-use crate::http::dto::page::{Page, PageRequest};
-use crate::model::acl::{AclObjects, AclRead};
-use crate::model::{Caller, Secret};
-use crate::rpc::{ApiError, Body, CallerApi, Query, Read};
+use tumen_dto::page::{Page, PageRequest};
+use tumen_model::acl::{AclObjects, AclRead};
+use tumen_model::{Caller, Secret};
+use tumen_rpc::{ApiError, Body, CallerApi, Query, Read};
 
 /// The address of the page.
 pub(super) const SIGN_IN: &str = "/ui/sign-in";
@@ -102,7 +102,7 @@ pub(super) async fn at_provider(ui: &Ui, request: &PageRequest) -> Result<Page, 
 async fn token(ui: &Ui, secret: Secret) -> Result<(), ApiError> {
     let api = CallerApi::new(ui.api.clone(), Caller::Token(secret));
     let read = Query::now(Read::Acl(AclRead::OwnToken));
-    match crate::rpc::Api::read(&api, read).await?.body {
+    match tumen_rpc::Api::read(&api, read).await?.body {
         Body::Acl(objects) if matches!(*objects, AclObjects::Token(Some(_))) => Ok(()),
         _ => Err(ApiError::Denied),
     }

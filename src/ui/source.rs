@@ -12,11 +12,11 @@ use futures_util::future::{BoxFuture, join_all, select_all};
 use maud::{Markup, html};
 use parking_lot::Mutex;
 
-use crate::env::timeout;
-use crate::http::explain;
-use crate::model::why::{Subject, Verdict, Why};
-use crate::model::{Access, Allocation, Index, Members, Node, NodeStatus, Timestamp};
-use crate::rpc::{ApiError, Body, NodeRequest, NodeResponse, Query, QueryResponse, Read};
+use tumen_dto::explain;
+use tumen_env::timeout;
+use tumen_model::why::{Subject, Verdict, Why};
+use tumen_model::{Access, Allocation, Index, Members, Node, NodeStatus, Timestamp};
+use tumen_rpc::{ApiError, Body, NodeRequest, NodeResponse, Query, QueryResponse, Read};
 
 use super::Ui;
 

@@ -4,7 +4,7 @@
 
 use maud::{Markup, html};
 
-use crate::http::dto::page::PageRequest;
+use tumen_dto::page::PageRequest;
 
 use super::format::encoded;
 

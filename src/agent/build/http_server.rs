@@ -5,14 +5,15 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 use super::Builder;
-use crate::agent::secure::Renewal;
-use crate::agent::subsystem::Subsystem;
-use crate::client::Client;
-use crate::env::Listener;
-use crate::federation::Federation;
-use crate::http::{self, App, OtherRegions};
-use crate::rpc::{AgentApi, Api, NodeApi, RemoteNodes, TaskSocket};
-use crate::ui::Ui;
+use crate::secure::Renewal;
+use crate::subsystem::Subsystem;
+use tumen_client::Client;
+use tumen_env::Listener;
+use tumen_federation::Federation;
+use tumen_http as http;
+use tumen_http::{App, OtherRegions};
+use tumen_rpc::{AgentApi, Api, NodeApi, RemoteNodes, TaskSocket};
+use tumen_ui::Ui;
 
 /// Where HTTP requests arrive: at the http port, from tasks, and from other regions.
 type HttpListeners = (
@@ -44,7 +45,7 @@ impl Builder {
             agent: local.clone(),
             nodes,
             env: self.env.clone(),
-            pages: self.config.ui_enabled.then(|| crate::ui::pages(ui)),
+            pages: self.config.ui_enabled.then(|| tumen_ui::pages(ui)),
             limits: self.config.limits,
             audit: self.audit.clone(),
             regions: Some(OtherRegions::new(federation.clone())),

@@ -4,15 +4,16 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{BuildError, Builder};
-use crate::agent::join::Joiner;
-use crate::agent::member_cache::MemberCache;
-use crate::agent::peer_discovery::PeerDiscovery;
-use crate::agent::subsystem::Subsystem;
-use crate::federation::{self, Federation};
-use crate::gossip::Gossip;
-use crate::model::MemberRecord;
-use crate::model::node::GossipTransport;
-use crate::rpc::ServerList;
+use crate::join::Joiner;
+use crate::member_cache::MemberCache;
+use crate::peer_discovery::PeerDiscovery;
+use crate::subsystem::Subsystem;
+use tumen_federation as federation;
+use tumen_federation::Federation;
+use tumen_gossip::Gossip;
+use tumen_model::MemberRecord;
+use tumen_model::node::GossipTransport;
+use tumen_rpc::ServerList;
 
 /// The discovery of other agents, and what it provides to other subsystems.
 pub(super) struct Peers {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::values::ConfigReader;
-use crate::model::Secret;
-use crate::server::{AclConfig, Enforcement, IdentityConfig, IntroductionConfig};
+use tumen_model::Secret;
+use tumen_server::{AclConfig, Enforcement, IdentityConfig, IntroductionConfig};
 
 impl ConfigReader<'_> {
     pub(super) fn acl(&mut self) -> AclConfig {

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::values::ConfigReader;
-use crate::agent::log_file::LogFileConfig;
-use crate::http::AuditFilter;
-use crate::model::ConfigValue;
+use crate::log_file::LogFileConfig;
+use tumen_http::AuditFilter;
+use tumen_model::ConfigValue;
 
 /// The audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]

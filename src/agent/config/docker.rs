@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::values::ConfigReader;
-use crate::client::driver::docker::{self, DockerOptions};
-use crate::model::driver_config::LoggingConfig;
+use tumen_drivers::docker::{self, DockerOptions};
+use tumen_model::driver_config::LoggingConfig;
 
 /// The settings of the plugin block that `client.options` may set under an older name.
 const OLD_NAMES: [(&str, &str); 10] = [

@@ -1,7 +1,7 @@
 //! Reads the settings of the drivers `exec`, `java` and `raw_exec`.
 
 use super::values::ConfigReader;
-use crate::client::driver::exec::{ExecOptions, IdRanges, NamespaceMode};
+use tumen_drivers::exec::{ExecOptions, IdRanges, NamespaceMode};
 
 impl ConfigReader<'_> {
     pub(super) fn exec(&mut self, driver: &str) -> ExecOptions {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args as _, FromArgMatches as _};
 
-use crate::model::ConfigValue;
+use tumen_model::ConfigValue;
 
 use super::key_flags::KeyFlags;
 use super::settings::{Place, Settings};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::values::ConfigReader;
-use crate::server::{GcConfig, GcThresholds, RootKeyThresholds};
+use tumen_server::{GcConfig, GcThresholds, RootKeyThresholds};
 
 /// The minimum of `job_gc_interval`.
 const GC_INTERVAL_MIN: Duration = Duration::from_secs(1);

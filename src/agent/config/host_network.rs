@@ -5,9 +5,9 @@ use std::net::IpAddr;
 
 use super::values::ConfigReader;
 use super::{HostInfo, template};
-use crate::model::ConfigValue;
-use crate::model::address::in_network;
-use crate::model::host_network::HostNetwork;
+use tumen_model::ConfigValue;
+use tumen_model::address::in_network;
+use tumen_model::host_network::HostNetwork;
 
 const BLOCK: &str = "client.host_network";
 

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::values::ConfigReader;
-use crate::model::traffic::EntryPoint;
-use crate::proxy::ingress::{AcmeConfig, Challenge, DnsWebhook};
-use crate::proxy::routes::tcp::entry_point;
+use tumen_model::traffic::EntryPoint;
+use tumen_proxy::ingress::{AcmeConfig, Challenge, DnsWebhook};
+use tumen_proxy::routes::tcp::entry_point;
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 const DNS_DELAY: Duration = Duration::from_secs(60);

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::values::ConfigReader;
-use crate::client::TemplateConfig;
-use crate::model::template::TemplateWait;
+use tumen_client::TemplateConfig;
+use tumen_model::template::TemplateWait;
 
 const DENYLIST: &str = "client.template.function_denylist";
 const BLACKLIST: &str = "client.template.function_blacklist";

@@ -8,8 +8,8 @@ use serde::de::{MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::settings::{Place, Settings, join};
-use crate::model::ConfigValue;
-use crate::model::value::plain_json;
+use tumen_model::ConfigValue;
+use tumen_model::value::plain_json;
 
 /// Reads the text of a file.
 pub(super) fn read(path: &Path, text: &str, settings: &mut Settings) -> Result<(), String> {

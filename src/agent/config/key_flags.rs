@@ -3,7 +3,7 @@
 use clap::{Arg, ArgMatches, Command};
 
 use super::settings::{Place, Settings};
-use crate::model::ConfigValue;
+use tumen_model::ConfigValue;
 
 /// The value of a boolean flag.
 const BOOL: &str = "BOOL";
@@ -94,7 +94,7 @@ impl clap::FromArgMatches for KeyFlags {
 #[cfg(test)]
 mod tests {
     use super::FLAGS;
-    use crate::agent::config::{Config, HostInfo, flags, schema};
+    use crate::config::{Config, HostInfo, flags, schema};
 
     #[test]
     fn every_flag_has_a_key_that_exists() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::schema::{self, KeySupport};
 use super::values::ConfigReader;
-use crate::model::ConfigValue;
+use tumen_model::ConfigValue;
 
 /// The blocks without any key that has an effect when it is on.
 const WITHOUT_EFFECT: [&str; 4] = ["acl", "consul", "reporting", "sentinel"];

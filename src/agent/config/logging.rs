@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::values::ConfigReader;
-use crate::agent::log_file::LogFileConfig;
-use crate::agent::syslog;
+use crate::log_file::LogFileConfig;
+use crate::syslog;
 
 impl ConfigReader<'_> {
     pub(super) fn log_file(&mut self) -> Option<LogFileConfig> {

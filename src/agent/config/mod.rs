@@ -41,23 +41,23 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::agent::log_file::LogFileConfig;
-use crate::client::artifact::ArtifactOptions;
-use crate::client::driver::docker::DockerOptions;
-use crate::client::driver::exec::ExecOptions;
-use crate::client::network::NetworkOptions;
-use crate::client::{TemplateConfig, VaultConfig};
-use crate::gossip::Key;
-use crate::http;
-use crate::model::address::IpRange;
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::cores::CoreSet;
-use crate::model::host_network::HostNetwork;
-use crate::model::node::DrainSpec;
-use crate::model::view::SchedulerConfig;
-use crate::model::volume::HostVolume;
-use crate::model::{JoinToken, Jwt};
-use crate::server::{AclConfig, GracePeriods, IdentityConfig};
+use crate::log_file::LogFileConfig;
+use tumen_client::artifact::ArtifactOptions;
+use tumen_client::{TemplateConfig, VaultConfig};
+use tumen_drivers::docker::DockerOptions;
+use tumen_drivers::exec::ExecOptions;
+use tumen_drivers::network::NetworkOptions;
+use tumen_gossip::Key;
+use tumen_http as http;
+use tumen_model::address::IpRange;
+use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::cores::CoreSet;
+use tumen_model::host_network::HostNetwork;
+use tumen_model::node::DrainSpec;
+use tumen_model::view::SchedulerConfig;
+use tumen_model::volume::HostVolume;
+use tumen_model::{JoinToken, Jwt};
+use tumen_server::{AclConfig, GracePeriods, IdentityConfig};
 
 pub use audit::AuditConfig;
 pub use ingress::IngressConfig;
@@ -207,7 +207,7 @@ pub struct ServerConfig {
     pub autopilot: AutopilotConfig,
     /// The initial scheduler configuration of a new cluster.
     pub scheduler: SchedulerConfig,
-    pub gc: crate::server::GcConfig,
+    pub gc: tumen_server::GcConfig,
 }
 
 /// The configuration of a client.

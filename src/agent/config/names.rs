@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 use super::settings::Settings;
-use crate::model::ConfigValue;
+use tumen_model::ConfigValue;
 
 /// Splits a text with several addresses. Templates may contain spaces.
 pub(super) fn split(text: &str) -> Vec<String> {

@@ -1,8 +1,8 @@
 //! The settings of a client for bridge and CNI networks.
 
 use super::values::ConfigReader;
-use crate::client::network::NetworkOptions;
-use crate::model::address::IpRange;
+use tumen_drivers::network::NetworkOptions;
+use tumen_model::address::IpRange;
 
 /// Where the releases of the plugins, Debian and Fedora put them.
 const CNI_PATH: &str = "/opt/cni/bin:/usr/lib/cni:/usr/libexec/cni";

@@ -1,8 +1,8 @@
 //! Reads the settings of the podman driver: `plugin "nomad-driver-podman" { config { … } }`.
 
 use super::values::ConfigReader;
-use crate::client::driver::docker::{self, DockerOptions};
-use crate::model::driver_config::LoggingConfig;
+use tumen_drivers::docker::{self, DockerOptions};
+use tumen_model::driver_config::LoggingConfig;
 
 impl ConfigReader<'_> {
     pub(super) fn podman(&mut self) -> DockerOptions {

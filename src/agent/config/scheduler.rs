@@ -1,7 +1,7 @@
 //! Reads the scheduler's configuration of a new cluster.
 
 use super::values::ConfigReader;
-use crate::model::view::{Algorithm, Preemption, SchedulerConfig};
+use tumen_model::view::{Algorithm, Preemption, SchedulerConfig};
 
 const BLOCK: &str = "server.default_scheduler_config";
 

@@ -5,7 +5,7 @@ mod general;
 mod plugins;
 mod server;
 
-use crate::model::closest_match;
+use tumen_model::closest_match;
 
 /// Whether a key is supported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,7 +170,7 @@ pub fn nearest(key: &str) -> Option<&'static str> {
 mod tests {
     use super::KeySupport::{Only, Refused};
     use super::*;
-    use crate::reference_page::{check, row};
+    use tumen_test_support::reference_page::{check, row};
 
     #[test]
     fn keys_are_supported_refused_or_unknown() {

@@ -9,15 +9,15 @@ use hyper::header::{HeaderName, HeaderValue};
 
 use super::values::ConfigReader;
 use super::{ClientConfig, Config, HostInfo, JoinConfig, Ports, ServerConfig, template};
-use crate::consensus::SLOWDOWN_MAX;
-use crate::gossip::Key;
-use crate::http::Limits;
-use crate::model::address::IpRange;
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::node::{DrainLimit, DrainSpec};
-use crate::model::volume::HostVolume;
-use crate::model::{ConfigValue, Jwt};
-use crate::server::GracePeriods;
+use tumen_consensus::SLOWDOWN_MAX;
+use tumen_gossip::Key;
+use tumen_http::Limits;
+use tumen_model::address::IpRange;
+use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::node::{DrainLimit, DrainSpec};
+use tumen_model::volume::HostVolume;
+use tumen_model::{ConfigValue, Jwt};
+use tumen_server::GracePeriods;
 
 const DRIVERS: [&str; 6] = [
     "docker",
@@ -140,7 +140,7 @@ impl ConfigReader<'_> {
             limits: self.limits(),
             rpc_max_conns_per_client: self.int(
                 "limits.rpc_max_conns_per_client",
-                crate::rpc::serve::CONNECTIONS_PER_ADDRESS,
+                tumen_rpc::serve::CONNECTIONS_PER_ADDRESS,
             ),
             response_headers: self.headers("http_api_response_headers"),
             publish_allocation_metrics: self.bool("telemetry.publish_allocation_metrics", dev),
@@ -420,7 +420,7 @@ impl ConfigReader<'_> {
     }
 
     fn node_pool(&mut self) -> String {
-        use crate::model::pool;
+        use tumen_model::pool;
         let key = "client.node_pool";
         let name = self.text(key).unwrap_or_else(|| "default".to_string());
         if !pool::is_name(&name) || name == pool::ALL {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::values::ConfigReader;
-use crate::model::JoinToken;
+use tumen_model::JoinToken;
 
 /// The settings of a member of a secure cluster.
 pub(super) struct Secure {

@@ -13,8 +13,8 @@ use hcl_edit::structure::{Body, Structure};
 
 use super::hcl1::{self, Rewritten};
 use super::json;
-use crate::model::ConfigValue;
-use crate::model::text::decode_text;
+use tumen_model::ConfigValue;
+use tumen_model::text::decode_text;
 
 /// The full name of a key, such as `server.enabled` or `plugin.docker.config.gc.image`.
 pub type Key = String;

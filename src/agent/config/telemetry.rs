@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::values::ConfigReader;
-use crate::http::{MetricsPush, MetricsSink, PushProtocol};
+use tumen_http::{MetricsPush, MetricsSink, PushProtocol};
 
 impl ConfigReader<'_> {
     pub(super) fn metrics_push(&mut self) -> MetricsPush {

@@ -1,8 +1,8 @@
 use std::path::Path;
 
 use super::*;
-use crate::client::driver::exec::{IdRanges, NamespaceMode};
-use crate::model::ConfigValue;
+use tumen_drivers::exec::{IdRanges, NamespaceMode};
+use tumen_model::ConfigValue;
 
 fn machine() -> HostInfo {
     let interface = |name: &str, ip: &str| (name.to_string(), ip.parse().unwrap());
@@ -456,8 +456,8 @@ fn agent_files_written_for_consul_and_vault_are_accepted() {
             &["client.options.user.checked_drivers", "consul"],
         ),
     ] {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/agent");
-        let path = Path::new(folder).join(file);
+        let folder = tumen_test_support::root().join("tests/fixtures/agent");
+        let path = folder.join(file);
         let text = std::fs::read_to_string(&path).unwrap();
         let mut settings = Settings::default();
         settings::parse(&path, &text, &mut settings).unwrap();
@@ -530,7 +530,7 @@ fn the_log_and_the_scheduler_are_configured() {
     let scheduler = config.server.unwrap().scheduler;
     assert!(scheduler.memory_oversubscription);
     assert!(scheduler.preemption.batch && scheduler.preemption.system);
-    assert_eq!(scheduler.algorithm, crate::model::view::Algorithm::Spread);
+    assert_eq!(scheduler.algorithm, tumen_model::view::Algorithm::Spread);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::values::ConfigReader;
-use crate::env::tls::Protocol;
+use tumen_env::tls::Protocol;
 
 /// The `tls` block.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::settings::Settings;
 use super::{HostInfo, template};
-use crate::model::cores::{self, CoreSet};
-use crate::model::{ConfigValue, duration};
+use tumen_model::cores::{self, CoreSet};
+use tumen_model::{ConfigValue, duration};
 
 /// Durations that can also be set under Nomad's name.
 const OTHER_NAMES: [(&str, &str); 1] = [("server.agent_restart_grace", "server.heartbeat_grace")];

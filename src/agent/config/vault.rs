@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::values::ConfigReader;
-use crate::client::VaultConfig;
-use crate::model::claims::{self, ExtraClaims};
-use crate::model::identity::Identity;
-use crate::model::vault::{AUDIENCE, DEFAULT_CLUSTER};
+use tumen_client::VaultConfig;
+use tumen_model::claims::{self, ExtraClaims};
+use tumen_model::identity::Identity;
+use tumen_model::vault::{AUDIENCE, DEFAULT_CLUSTER};
 
 /// How long an identity is valid with which a task logs in.
 const IDENTITY_TTL: Duration = Duration::from_secs(3600);

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::{Inspector, REDACTED, failed};
-use crate::env::blocking;
-use crate::http::dto::agent::{HostData, HostDataResponse, HostDiskUsage};
-use crate::rpc::NodeError;
+use tumen_dto::agent::{HostData, HostDataResponse, HostDiskUsage};
+use tumen_env::blocking;
+use tumen_rpc::NodeError;
 
 /// The environment variables whose values are shown. Any other one may be a secret.
 const SHOWN_VARIABLES: [&str; 12] = [

@@ -10,7 +10,7 @@ use tokio::process::{Child, Command};
 use tokio_util::io::ReaderStream;
 
 use super::{FRAME_BYTES, failed, frame};
-use crate::rpc::{LogFrames, NodeError};
+use tumen_rpc::{LogFrames, NodeError};
 
 /// The longest name of a unit that systemd accepts.
 const UNIT_LEN_MAX: usize = 255;

@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 
-use crate::env::Env;
-use crate::rpc::node::StreamFrame;
-use crate::rpc::{Inspection, LogFrames, NodeError};
+use tumen_env::Env;
+use tumen_rpc::node::StreamFrame;
+use tumen_rpc::{Inspection, LogFrames, NodeError};
 
 /// The maximum size of a frame.
 const FRAME_BYTES: usize = 64 << 10;

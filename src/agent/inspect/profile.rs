@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::failed;
-use crate::env::pprof::Profile;
-use crate::env::real::{ThreadInfo, threads};
-use crate::env::task_list::{self, CpuRecording, CpuTimes};
-use crate::env::{Env, blocking};
-use crate::rpc::NodeError;
+use tumen_env::pprof::Profile;
+use tumen_env::real::{ThreadInfo, threads};
+use tumen_env::task_list::{self, CpuRecording, CpuTimes};
+use tumen_env::{Env, blocking};
+use tumen_rpc::NodeError;
 
 /// The frame for the work of the runtime, and of threads that run no tasks.
 const OUTSIDE: &str = "outside of tasks";

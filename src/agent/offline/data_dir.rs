@@ -12,11 +12,11 @@ use tempfile::TempDir;
 
 use super::show::{self, Secrets};
 use super::{RaftInfo, raft_dir};
-use crate::client::StateDb;
-use crate::consensus;
-use crate::env::Env;
-use crate::env::real::RealStore;
-use crate::model::error_chain;
+use tumen_client::StateDb;
+use tumen_consensus as consensus;
+use tumen_env::Env;
+use tumen_env::real::RealStore;
+use tumen_model::error_chain;
 
 /// Why a data directory could not be read.
 #[derive(Debug, thiserror::Error)]

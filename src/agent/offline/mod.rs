@@ -7,15 +7,15 @@ mod show;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::consensus;
-use crate::env::Env;
-use crate::env::archive::{Archive, ArchiveError, Meta};
-use crate::state::{RestoreError, State};
+use tumen_consensus as consensus;
+use tumen_env::Env;
+use tumen_env::archive::{Archive, ArchiveError, Meta};
+use tumen_state::{RestoreError, State};
 
-pub use crate::consensus::{Peer, RaftInfo, RecoveryError, RecoveryReport, ServerId};
-pub use crate::state::Content;
 pub use data_dir::{ReadError, client_state, find_raft_dir, raft_info, raft_log, raft_state};
 pub use show::Secrets;
+pub use tumen_consensus::{Peer, RaftInfo, RecoveryError, RecoveryReport, ServerId};
+pub use tumen_state::Content;
 
 /// The directory of the Raft log, below the data directory.
 pub(super) fn raft_dir(data_dir: &Path) -> PathBuf {

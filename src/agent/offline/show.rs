@@ -3,12 +3,12 @@
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use crate::client::AllocRecord;
-use crate::consensus::{EntryContent, LogEntry};
-use crate::http::dto::job::job;
-use crate::http::dto::{Rfc3339Time, convert};
-use crate::model::{ClusterView, Evaluation, JobKey, VariableMeta};
-use crate::state::{Change, Snapshot};
+use tumen_client::AllocRecord;
+use tumen_consensus::{EntryContent, LogEntry};
+use tumen_dto::job::job;
+use tumen_dto::{Rfc3339Time, convert};
+use tumen_model::{ClusterView, Evaluation, JobKey, VariableMeta};
+use tumen_state::{Change, Snapshot};
 
 /// The keys in the JSON of a job below which its author may have written a secret.
 const FREE_TEXT: [&str; 11] = [

@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::env::Env;
-use crate::env::alloc_fs::{FsError, NewFile, RootedPath};
-use crate::env::tls::{Authority, Certificate, FileError, Identity, PemFile};
-use crate::model::trust;
-use crate::rpc::Membership;
+use tumen_env::Env;
+use tumen_env::alloc_fs::{FsError, NewFile, RootedPath};
+use tumen_env::tls::{Authority, Certificate, FileError, Identity, PemFile};
+use tumen_model::trust;
+use tumen_rpc::Membership;
 
 /// The directory `tls`. Only the agent's user can read it.
 #[derive(Clone)]

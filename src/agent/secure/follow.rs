@@ -6,13 +6,13 @@ use std::time::Duration;
 use super::SecureError;
 use super::files::Files;
 use super::renew::Renewal;
-use crate::agent::keys::AgentKeys;
-use crate::env::Env;
-use crate::gossip::{Key, PlainGossip};
-use crate::model::error_chain;
-use crate::model::member_name::RemovedAgents;
-use crate::model::trust::Trust;
-use crate::rpc::{Body, Query, Read, RpcTls};
+use crate::keys::AgentKeys;
+use tumen_env::Env;
+use tumen_gossip::{Key, PlainGossip};
+use tumen_model::error_chain;
+use tumen_model::member_name::RemovedAgents;
+use tumen_model::trust::Trust;
+use tumen_rpc::{Body, Query, Read, RpcTls};
 
 /// How long a request waits for a change.
 const WAIT: Duration = Duration::from_secs(300);

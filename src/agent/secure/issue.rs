@@ -12,17 +12,17 @@ use uuid::Uuid;
 use super::files::{Files, without_key};
 use super::store::Store;
 use super::{Owner, SecureError, now};
-use crate::agent::config::Config;
-use crate::agent::keys::AgentKeys;
-use crate::env::Env;
-use crate::env::tls::Lifetime;
-use crate::gossip::Key;
-use crate::model::join_token::{self, StoredToken};
-use crate::model::member_name::{MemberName, RemovedAgents};
-use crate::model::operation::VariableWrite;
-use crate::model::trust::{AUTHORITIES, CERTIFICATES, GOSSIP_KEYS, Trust};
-use crate::model::{Timestamp, error_chain};
-use crate::rpc::{
+use crate::config::Config;
+use crate::keys::AgentKeys;
+use tumen_env::Env;
+use tumen_env::tls::Lifetime;
+use tumen_gossip::Key;
+use tumen_model::join_token::{self, StoredToken};
+use tumen_model::member_name::{MemberName, RemovedAgents};
+use tumen_model::operation::VariableWrite;
+use tumen_model::trust::{AUTHORITIES, CERTIFICATES, GOSSIP_KEYS, Trust};
+use tumen_model::{Timestamp, error_chain};
+use tumen_rpc::{
     Api, ApiError, JoinApi, JoinCaller, JoinRequest, JoinResponse, Membership, PeerRole,
 };
 
@@ -30,7 +30,7 @@ use crate::rpc::{
 const TRIES: u32 = 10;
 
 /// Issues certificates with the authority's key, which every server has.
-pub(in crate::agent) struct Issuer {
+pub(crate) struct Issuer {
     env: Env,
     pub(super) store: Store,
     keys: AgentKeys,
@@ -60,7 +60,7 @@ impl From<SecureError> for Refusal {
 }
 
 impl Issuer {
-    pub(in crate::agent) fn new(
+    pub(crate) fn new(
         env: &Env,
         api: Arc<dyn Api>,
         keys: AgentKeys,

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use super::SecureError;
 use super::files::Files;
-use crate::agent::config::Config;
-use crate::env::Env;
-use crate::env::tls;
-use crate::model::member_name::MemberName;
-use crate::model::{JoinToken, error_chain};
-use crate::rpc::{JoinRequest, JoinResponse, PeerRole, request_join};
+use crate::config::Config;
+use tumen_env::Env;
+use tumen_env::tls;
+use tumen_model::member_name::MemberName;
+use tumen_model::{JoinToken, error_chain};
+use tumen_rpc::{JoinRequest, JoinResponse, PeerRole, request_join};
 
 /// How long the servers are asked before the agent gives up.
 pub(super) const LIMIT: Duration = Duration::from_secs(60);

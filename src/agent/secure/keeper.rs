@@ -14,14 +14,14 @@ use super::issue::Refused;
 use super::steps::{Step, Stored, is_forgotten, member, next_step};
 use super::store::Store;
 use super::{AUTHORITY_DAYS, SecureError, authority_subject, now};
-use crate::agent::keys::AgentKeys;
-use crate::consensus::Leadership;
-use crate::env::Env;
-use crate::env::tls::Lifetime;
-use crate::gossip::{Key, PlainGossip};
-use crate::model::member_name::REMOVED;
-use crate::model::trust::{self, AUTHORITIES, CERTIFICATES, GOSSIP_KEYS, ORDERS, Order};
-use crate::model::{Timestamp, error_chain};
+use crate::keys::AgentKeys;
+use tumen_consensus::Leadership;
+use tumen_env::Env;
+use tumen_env::tls::Lifetime;
+use tumen_gossip::{Key, PlainGossip};
+use tumen_model::member_name::REMOVED;
+use tumen_model::trust::{self, AUTHORITIES, CERTIFICATES, GOSSIP_KEYS, ORDERS, Order};
+use tumen_model::{Timestamp, error_chain};
 
 /// How often the leader looks for something to do.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -194,6 +194,6 @@ impl Keeper<'_> {
 
 /// The id of a certificate in PEM format.
 fn certificate_id(text: &str) -> Result<String, Refused> {
-    let der = crate::env::tls::certificate_of(text).ok_or(Refused::NoAuthority)?;
+    let der = tumen_env::tls::certificate_of(text).ok_or(Refused::NoAuthority)?;
     Ok(trust::id(&der))
 }

@@ -1,7 +1,7 @@
 //! Clusters that are closed from the start (`secure`).
 //!
 //! The first server makes a certificate authority and a gossip key. Every further agent gets its
-//! certificate from a server, with a [`JoinToken`](crate::model::JoinToken); [`issue`] decides who
+//! certificate from a server, with a [`JoinToken`](tumen_model::JoinToken); [`issue`] decides who
 //! does. [`prepare`] runs before anything else connects, and turns the [`files`] of a member into
 //! the configuration of TLS and gossip. [`renew`] replaces certificates before they expire. [`follow`]
 //! learns which agents no longer belong to the cluster, and which authorities and gossip keys it has;
@@ -25,13 +25,13 @@ use std::net::{IpAddr, Ipv4Addr};
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
-use crate::env::Env;
-use crate::env::alloc_fs::FsError;
-use crate::env::atomic_file::AtomicFileError;
-use crate::env::tls::{self, Certificate, FileError, Lifetime, PemFile, Subject, SubjectPart};
-use crate::gossip::Key;
-use crate::model::member_name::MemberName;
-use crate::rpc::{Membership, PeerRole};
+use tumen_env::Env;
+use tumen_env::alloc_fs::FsError;
+use tumen_env::atomic_file::AtomicFileError;
+use tumen_env::tls::{self, Certificate, FileError, Lifetime, PemFile, Subject, SubjectPart};
+use tumen_gossip::Key;
+use tumen_model::member_name::MemberName;
+use tumen_rpc::{Membership, PeerRole};
 
 use super::config::{Addrs, Config};
 use super::dirs::Dirs;

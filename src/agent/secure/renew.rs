@@ -12,16 +12,16 @@ use super::follow::Follower;
 use super::issue::Refused;
 use super::keeper::Keeper;
 use super::{Issuer, Owner, SecureError};
-use crate::agent::config::Config;
-use crate::agent::keys::AgentKeys;
-use crate::agent::tls::AgentTls;
-use crate::consensus::Leadership;
-use crate::env::Env;
-use crate::env::tls;
-use crate::gossip::Key;
-use crate::model::error_chain;
-use crate::model::member_name::MemberName;
-use crate::rpc::{Api, JoinRequest, JoinResponse, Membership, PeerRole, ServerList, request_join};
+use crate::config::Config;
+use crate::keys::AgentKeys;
+use crate::tls::AgentTls;
+use tumen_consensus::Leadership;
+use tumen_env::Env;
+use tumen_env::tls;
+use tumen_gossip::Key;
+use tumen_model::error_chain;
+use tumen_model::member_name::MemberName;
+use tumen_rpc::{Api, JoinRequest, JoinResponse, Membership, PeerRole, ServerList, request_join};
 
 /// How often the clock is compared with a certificate during its life: the machine may have slept, and an
 /// attempt to renew it may have failed.
@@ -30,23 +30,23 @@ const CHECKS_PER_LIFE: u32 = 60;
 const LIFE_UNKNOWN: Duration = Duration::from_secs(3600);
 
 /// What the renewal of a certificate needs.
-pub(in crate::agent) struct Renewal {
-    pub(in crate::agent) env: Env,
-    pub(in crate::agent) config: Config,
-    pub(in crate::agent) tls: AgentTls,
+pub(crate) struct Renewal {
+    pub(crate) env: Env,
+    pub(crate) config: Config,
+    pub(crate) tls: AgentTls,
     /// Set on servers, which issue their own certificates.
-    pub(in crate::agent) issuer: Option<Arc<Issuer>>,
+    pub(crate) issuer: Option<Arc<Issuer>>,
     /// Set on servers.
-    pub(in crate::agent) leadership: Option<watch::Receiver<Leadership>>,
-    pub(in crate::agent) servers: ServerList,
-    pub(in crate::agent) api: Arc<dyn Api>,
-    pub(in crate::agent) keys: AgentKeys,
-    pub(in crate::agent) data_dir: PathBuf,
+    pub(crate) leadership: Option<watch::Receiver<Leadership>>,
+    pub(crate) servers: ServerList,
+    pub(crate) api: Arc<dyn Api>,
+    pub(crate) keys: AgentKeys,
+    pub(crate) data_dir: PathBuf,
 }
 
 impl Renewal {
     /// Runs until `token` is cancelled.
-    pub(in crate::agent) async fn run(self, token: CancellationToken) {
+    pub(crate) async fn run(self, token: CancellationToken) {
         let files = Files::new(&self.env, &self.data_dir);
         let following = async {
             if let Some(tls) = &self.tls.rpc {

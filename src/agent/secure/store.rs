@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::env::Env;
-use crate::model::operation::{VariableWrite, WriteVariable};
-use crate::model::trust::Trust;
-use crate::model::variable::Items;
-use crate::model::{Caller, Index, Namespace, RequestId, Variable, VariableMeta};
-use crate::rpc::{Api, ApiError, Body, Call, CallResponse, Op, Query, Read};
+use tumen_env::Env;
+use tumen_model::operation::{VariableWrite, WriteVariable};
+use tumen_model::trust::Trust;
+use tumen_model::variable::Items;
+use tumen_model::{Caller, Index, Namespace, RequestId, Variable, VariableMeta};
+use tumen_rpc::{Api, ApiError, Body, Call, CallResponse, Op, Query, Read};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 

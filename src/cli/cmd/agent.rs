@@ -1,10 +1,10 @@
 //! `agent` and `config validate`
 
-use crate::agent::command;
-pub use crate::agent::config::flags::AgentArgs;
-use crate::cli::context::Ctx;
-use crate::cli::error::CommandResult;
-use crate::model::identity::INTRO_TOKEN;
+use crate::context::Ctx;
+use crate::error::CommandResult;
+use tumen_agent::command;
+pub use tumen_agent::config::flags::AgentArgs;
+use tumen_model::identity::INTRO_TOKEN;
 
 /// The environment variable with the token to join a secure cluster.
 const JOIN_TOKEN: &str = "TUMEN_JOIN_TOKEN";

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, escape};
-use crate::http::dto::operator::TlsAuthority;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, escape};
+use tumen_dto::operator::TlsAuthority;
 
 use super::secure::{RequireArgs, require};
 

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::json::FormatFlags;
-use crate::cli::output::table;
-use crate::cli::values;
-use crate::http::dto::operator::{AutopilotConfiguration, AutopilotHealth};
-use crate::http::dto::{Rfc3339Time, time::DurationString};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::json::FormatFlags;
+use crate::output::table;
+use crate::values;
+use tumen_dto::operator::{AutopilotConfiguration, AutopilotHealth};
+use tumen_dto::{Rfc3339Time, time::DurationString};
 
 commands! {
     /// `operator autopilot …`

@@ -2,11 +2,11 @@
 
 use hyper::StatusCode;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::values;
-use crate::http::dto::agent::{AgentHealth, AgentSelf};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::values;
+use tumen_dto::agent::{AgentHealth, AgentSelf};
 
 const WARNING: u8 = 1;
 const CRITICAL: u8 = 2;

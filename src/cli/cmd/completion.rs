@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use clap::ValueEnum;
 use clap_complete::env::{Bash, EnvCompleter, Fish, Zsh};
 
-use crate::cli::completion::VARIABLE;
-use crate::cli::context::{Ctx, Environment};
-use crate::cli::error::{CommandError, CommandResult, OK};
+use crate::completion::VARIABLE;
+use crate::context::{Ctx, Environment};
+use crate::error::{CommandError, CommandResult, OK};
 
 /// Marks the line that is added to a shell's configuration.
 const MARK: &str = "# tumen completion";
@@ -182,7 +182,7 @@ fn replace_line(file: &Path, line: Option<&str>) -> std::io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::tests::{Page, context};
+    use crate::tests::{Page, context};
 
     #[test]
     fn installing_twice_adds_one_line_and_uninstalling_removes_it() {

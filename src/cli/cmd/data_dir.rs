@@ -3,11 +3,11 @@
 
 use std::path::PathBuf;
 
-use crate::agent::offline::{self, ReadError, Secrets};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::output::Pairs;
-use crate::cli::{json, values};
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::output::Pairs;
+use crate::{json, values};
+use tumen_agent::offline::{self, ReadError, Secrets};
 
 /// Whether to print what may be secret.
 #[derive(Debug, clap::Args)]

@@ -5,17 +5,17 @@ use std::time::{Duration, Instant};
 
 use tokio::io::AsyncReadExt;
 
-use crate::cli::cmd::testnet::{DataDir, capitalized, describe_teardown, down_error, up_error};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::output;
-use crate::model::error_chain;
-use crate::testnet::Registry;
-use crate::testnet::demo::app::{self, AppConfig};
-use crate::testnet::demo::{self, COUNT, Demo, DemoCleanup, DemoError, Instance, Options, Step};
-use crate::testnet::down::TeardownReport;
-use crate::testnet::signals::Signals;
-use crate::testnet::topology::Driver;
+use crate::cmd::testnet::{DataDir, capitalized, describe_teardown, down_error, up_error};
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::output;
+use tumen_model::error_chain;
+use tumen_testnet::Registry;
+use tumen_testnet::demo::app::{self, AppConfig};
+use tumen_testnet::demo::{self, COUNT, Demo, DemoCleanup, DemoError, Instance, Options, Step};
+use tumen_testnet::down::TeardownReport;
+use tumen_testnet::signals::Signals;
+use tumen_testnet::topology::Driver;
 
 /// The timeout for the service to become healthy.
 const HEALTHY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,15 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::cmd::job::{self, StatusFlags};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, Response, escape};
-use crate::cli::json::FormatFlags;
-use crate::cli::monitor::{self, MonitorFlags};
-use crate::cli::{format, hint, lookup, show, values};
-use crate::http::dto::deployment::{Deployment, DeploymentPauseRequest, DeploymentUpdateResponse};
+use crate::api_config::GeneralFlags;
+use crate::cmd::job::{self, StatusFlags};
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, Response, escape};
+use crate::json::FormatFlags;
+use crate::monitor::{self, MonitorFlags};
+use crate::{format, hint, lookup, show, values};
+use tumen_dto::deployment::{Deployment, DeploymentPauseRequest, DeploymentUpdateResponse};
 
 commands! {
     /// `deployment …`

@@ -1,18 +1,18 @@
 //! `eval …`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::cmd::job::{StatusFlags, placement_failures};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, PageFlags, Response};
-use crate::cli::json::FormatFlags;
-use crate::cli::lookup::{self, Found};
-use crate::cli::output::{Pairs, Table, section, table};
-use crate::cli::show::{allocs, metrics};
-use crate::cli::{format, hint, monitor};
-use crate::http::dto::alloc::AllocListStub;
-use crate::http::dto::eval::{EvalDeleteResponse, Evaluation};
-use crate::http::dto::jobs::PlanAnnotations;
+use crate::api_config::GeneralFlags;
+use crate::cmd::job::{StatusFlags, placement_failures};
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, PageFlags, Response};
+use crate::json::FormatFlags;
+use crate::lookup::{self, Found};
+use crate::output::{Pairs, Table, section, table};
+use crate::show::{allocs, metrics};
+use crate::{format, hint, monitor};
+use tumen_dto::alloc::AllocListStub;
+use tumen_dto::eval::{EvalDeleteResponse, Evaluation};
+use tumen_dto::jobs::PlanAnnotations;
 
 commands! {
     /// `eval …`

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::jobspec::{Diagnostic, Source, check, layout};
-use crate::model::text::decode_text;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use tumen_jobspec::{Diagnostic, Source, check, layout};
+use tumen_model::text::decode_text;
 
 /// Format job and configuration files
 ///

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::output::table;
-use crate::cli::values;
-use crate::http::dto::join_token::{JoinToken, JoinTokenRequest};
-use crate::http::dto::time::DurationString;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
+use crate::output::table;
+use crate::values;
+use tumen_dto::join_token::{JoinToken, JoinTokenRequest};
+use tumen_dto::time::DurationString;
 
 commands! {
     /// `operator join-token …`

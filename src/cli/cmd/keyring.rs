@@ -2,13 +2,13 @@
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::http_client::ApiError;
-use crate::cli::output::table;
-use crate::env::Env;
-use crate::http::dto::agent::{KeyringRequest, KeyringResponse};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::http_client::ApiError;
+use crate::output::table;
+use tumen_dto::agent::{KeyringRequest, KeyringResponse};
+use tumen_env::Env;
 
 commands! {
     /// `operator gossip …`

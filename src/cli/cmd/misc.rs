@@ -1,9 +1,9 @@
 //! `version`, `ui` and `system …`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
 
 commands! {
     /// `system …`
@@ -30,7 +30,7 @@ pub fn version(ctx: &mut Ctx, _: &VersionArgs) -> CommandResult {
     ctx.println(format!(
         "Tumen v{}\nRevision {}",
         env!("CARGO_PKG_VERSION"),
-        env!("TUMEN_REVISION")
+        tumen_agent::revision::get()
     ));
     Ok(OK)
 }

@@ -16,9 +16,9 @@ macro_rules! commands {
         impl $group {
             /// Runs the command.
             pub fn run(
-                ctx: &mut $crate::cli::context::Ctx,
+                ctx: &mut $crate::context::Ctx,
                 command: &Self,
-            ) -> $crate::cli::error::CommandResult {
+            ) -> $crate::error::CommandResult {
                 match command {
                     $(Self::$command(args) => $run(ctx, args),)*
                 }

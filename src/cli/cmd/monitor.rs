@@ -1,10 +1,10 @@
 //! `monitor` and `monitor export`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Call, Client};
-use crate::cli::lookup;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Call, Client};
+use crate::lookup;
 
 commands! {
     /// `monitor …`

@@ -1,15 +1,15 @@
 //! `namespace …`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::cmd::job::StatusFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::json::FormatFlags;
-use crate::cli::lookup::{self, Found};
-use crate::cli::output::{Pairs, section, table};
-use crate::http::dto::misc::Namespace;
+use crate::api_config::GeneralFlags;
+use crate::cmd::job::StatusFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, escape};
+use crate::json::FormatFlags;
+use crate::lookup::{self, Found};
+use crate::output::{Pairs, section, table};
 use serde_json::Value;
+use tumen_dto::misc::Namespace;
 
 const ATTEMPT: &str = "Error retrieving namespaces";
 

@@ -9,11 +9,11 @@ use super::{
     authority, autopilot, data_dir, debug, join_token, keyring, raft, root_keyring, scheduler,
     secure, snapshot,
 };
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::ApiError;
-use crate::cli::json::{self, FormatFlags};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::ApiError;
+use crate::json::{self, FormatFlags};
 
 /// The response timeout: blocking queries and snapshots take minutes.
 const TIMEOUT: Duration = Duration::from_secs(900);

@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::json::{self, FormatFlags};
-use crate::cli::output::bold;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::json::{self, FormatFlags};
+use crate::output::bold;
 
 commands! {
     /// `plugin …`

@@ -4,15 +4,15 @@ mod spec;
 
 use serde_json::{Value, json};
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::json::FormatFlags;
-use crate::cli::lookup::{self, Found};
-use crate::cli::output::{Pairs, section, table};
-use crate::cli::spec_file;
-use crate::http::dto::quota::{QuotaResources, QuotaSpec, QuotaUsage};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, escape};
+use crate::json::FormatFlags;
+use crate::lookup::{self, Found};
+use crate::output::{Pairs, section, table};
+use crate::spec_file;
+use tumen_dto::quota::{QuotaResources, QuotaSpec, QuotaUsage};
 
 const ATTEMPT: &str = "Error retrieving quotas";
 

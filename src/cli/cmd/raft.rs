@@ -2,11 +2,11 @@
 
 use super::data_dir;
 use super::recovery::{self, BootstrapResetArgs, RecoverArgs};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::output::table;
-use crate::http::dto::operator::{LeadershipTransfer, RaftConfiguration};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::output::table;
+use tumen_dto::operator::{LeadershipTransfer, RaftConfiguration};
 
 commands! {
     /// `operator raft …`

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
-use crate::agent::offline::{self, Peer, RecoveryError, ServerId};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::model::error_chain;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use tumen_agent::offline::{self, Peer, RecoveryError, ServerId};
+use tumen_model::error_chain;
 
 /// Recover a cluster from one server
 ///

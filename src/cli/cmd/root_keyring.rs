@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::output::table;
-use crate::cli::{format, values};
-use crate::http::dto::variable::{KeyringRotateResponse, RootKeyMeta};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
+use crate::output::table;
+use crate::{format, values};
+use tumen_dto::variable::{KeyringRotateResponse, RootKeyMeta};
 
 commands! {
     /// `operator root …`

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::format;
-use crate::cli::json::{self, FormatFlags};
-use crate::cli::output::{Pairs, section, table};
-use crate::http::dto::jobs::ScalingPolicyStub;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::format;
+use crate::json::{self, FormatFlags};
+use crate::output::{Pairs, section, table};
+use tumen_dto::jobs::ScalingPolicyStub;
 
 const LISTING: &str = "Error listing scaling policies";
 const QUERY: &str = "Error querying scaling policy";

@@ -1,12 +1,12 @@
 //! `operator scheduler …`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::json::FormatFlags;
-use crate::cli::output::Pairs;
-use crate::cli::values;
-use crate::http::dto::operator::{SchedulerConfigurationResponse, SchedulerSetResponse};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::json::FormatFlags;
+use crate::output::Pairs;
+use crate::values;
+use tumen_dto::operator::{SchedulerConfigurationResponse, SchedulerSetResponse};
 
 const PATH: &str = "/v1/operator/scheduler/configuration";
 

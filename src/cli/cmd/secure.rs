@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::Client;
-use crate::cli::output::table;
-use crate::env::Env;
-use crate::http::dto::acl::{AclPolicy, OPEN_POLICY};
-use crate::http::dto::agent::AgentSelf;
-use crate::http::dto::join_token::{JoinToken, JoinTokenRequest};
-use crate::http::dto::operator::{AgentTls, FirstSteps, FirstToken};
-use crate::http::dto::time::DurationString;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::Client;
+use crate::output::table;
+use tumen_dto::acl::{AclPolicy, OPEN_POLICY};
+use tumen_dto::agent::AgentSelf;
+use tumen_dto::join_token::{JoinToken, JoinTokenRequest};
+use tumen_dto::operator::{AgentTls, FirstSteps, FirstToken};
+use tumen_dto::time::DurationString;
+use tumen_env::Env;
 
 /// How long the tokens are valid with which agents get their certificates.
 const TOKEN_TTL: Duration = Duration::from_secs(24 * 3600);
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn the_lines_for_the_configuration_are_valid() {
-        let token = crate::model::JoinToken {
+        let token = tumen_model::JoinToken {
             authority: [1; 32],
             secret: [2; 16],
             server: true,
@@ -250,7 +250,7 @@ mod tests {
             );
             let path = dir.path().join("agent.hcl");
             std::fs::write(&path, &text).unwrap();
-            let valid = crate::agent::command::validate(&[path.display().to_string()]);
+            let valid = tumen_agent::command::validate(&[path.display().to_string()]);
             assert_eq!(valid, 0, "{text}");
         }
     }

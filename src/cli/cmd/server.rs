@@ -1,15 +1,15 @@
 //! `server …` and `agent-info`
 
 use super::authority;
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::hint;
-use crate::cli::http_client::Client;
-use crate::cli::json::FormatFlags;
-use crate::cli::output::table;
-use crate::http::dto::agent::{AgentMember, AgentMembers, AgentSelf, JoinResponse};
-use crate::model::address::join_host_port;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::hint;
+use crate::http_client::Client;
+use crate::json::FormatFlags;
+use crate::output::table;
+use tumen_dto::agent::{AgentMember, AgentMembers, AgentSelf, JoinResponse};
+use tumen_model::address::join_host_port;
 
 commands! {
     /// `server …`

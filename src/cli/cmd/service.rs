@@ -1,14 +1,14 @@
 //! `service …`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::format;
-use crate::cli::http_client::{Client, PageFlags, escape};
-use crate::cli::json::FormatFlags;
-use crate::cli::output::{Pairs, table};
-use crate::http::dto::service::{ServiceNamespaceStub, ServiceRegistration};
-use crate::model::address::join_host_port;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::format;
+use crate::http_client::{Client, PageFlags, escape};
+use crate::json::FormatFlags;
+use crate::output::{Pairs, table};
+use tumen_dto::service::{ServiceNamespaceStub, ServiceRegistration};
+use tumen_model::address::join_host_port;
 
 const LISTING: &str = "Error listing service registrations";
 

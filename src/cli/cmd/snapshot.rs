@@ -7,16 +7,16 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::data_dir::SecretFlags;
-use crate::agent::offline;
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::Client;
-use crate::cli::output::{Pairs, table, warning};
-use crate::cli::{format, json};
-use crate::env::archive::{Archive, digest};
-use crate::http::dto::variable::RootKeyMeta;
-use crate::model::filter::Filter;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::Client;
+use crate::output::{Pairs, table, warning};
+use crate::{format, json};
+use tumen_agent::offline;
+use tumen_dto::variable::RootKeyMeta;
+use tumen_env::archive::{Archive, digest};
+use tumen_model::filter::Filter;
 
 /// The timeout for saving or restoring.
 const TIMEOUT: Duration = Duration::from_secs(900);

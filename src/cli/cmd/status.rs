@@ -1,10 +1,10 @@
 //! `status`: finds the object with an id, whatever its kind, and shows it.
 
-use crate::cli::cmd::{alloc, deployment, eval, job, namespace, node};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext};
-use crate::cli::http_client::Client;
-use crate::http::dto::misc::{SearchRequest, SearchResponse};
+use crate::cmd::{alloc, deployment, eval, job, namespace, node};
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext};
+use crate::http_client::Client;
+use tumen_dto::misc::{SearchRequest, SearchResponse};
 
 /// Show any object by its id, or list jobs
 ///

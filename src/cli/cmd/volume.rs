@@ -4,16 +4,14 @@ mod claim;
 
 use hcl_edit::structure::{Attribute, Block, Structure};
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::json::FormatFlags;
-use crate::cli::output::{Pairs, section, table};
-use crate::cli::spec_file::{self, string};
-use crate::http::dto::volume::{
-    HostVolume, HostVolumeRequest, HostVolumeResponse, VolumeCapability,
-};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, escape};
+use crate::json::FormatFlags;
+use crate::output::{Pairs, section, table};
+use crate::spec_file::{self, string};
+use tumen_dto::volume::{HostVolume, HostVolumeRequest, HostVolumeResponse, VolumeCapability};
 
 const EXAMPLE: &str = include_str!("volume.nomad.hcl");
 const LISTING: &str = "Error querying volumes";

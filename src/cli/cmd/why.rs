@@ -3,15 +3,15 @@
 use serde_json::Value;
 
 use super::status;
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::json::FormatFlags;
-use crate::cli::lookup;
-use crate::cli::output::table;
-use crate::http::dto::node::NodeListStub;
-use crate::model::why::{AllocWhy, GroupWhy, NearMiss, Placement, TaskWhy, Verdict, Why, WhyKind};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, escape};
+use crate::json::FormatFlags;
+use crate::lookup;
+use crate::output::table;
+use tumen_dto::node::NodeListStub;
+use tumen_model::why::{AllocWhy, GroupWhy, NearMiss, Placement, TaskWhy, Verdict, Why, WhyKind};
 
 /// Explain why a job, allocation, evaluation or node is in its state
 ///

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::cli::api_config::ApiConfig;
-use crate::env::tls::{self, Cause};
+use crate::api_config::ApiConfig;
+use tumen_env::tls::{self, Cause};
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]

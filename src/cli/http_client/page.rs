@@ -1,6 +1,6 @@
 //! The flags for filtering and pagination of lists.
 
-use crate::cli::values;
+use crate::values;
 
 /// Filters and paginates a list.
 #[derive(Clone, Debug, Default, clap::Args)]

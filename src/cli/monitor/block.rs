@@ -2,7 +2,7 @@
 
 use unicode_width::UnicodeWidthStr as _;
 
-use crate::cli::context::Ctx;
+use crate::context::Ctx;
 
 /// A block of text that is redrawn in place.
 #[derive(Default)]
@@ -49,7 +49,7 @@ fn rows(page: &str, width: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::tests::{Page, context};
+    use crate::tests::{Page, context};
 
     #[test]
     fn a_page_without_colours_is_redrawn_in_place() {

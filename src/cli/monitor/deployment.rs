@@ -4,16 +4,16 @@ use std::time::{Duration, Instant};
 
 use super::block::Block;
 use super::{OUTAGE_MAX, POLL_INTERVAL, WAIT, is_transient};
-use crate::cli::cmd;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::format;
-use crate::cli::http_client::{ApiError, Client, Response};
-use crate::cli::output::section;
-use crate::cli::show;
-use crate::http::dto::alloc::AllocListStub;
-use crate::http::dto::deployment::Deployment;
-use crate::model::why::Why;
+use crate::cmd;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::format;
+use crate::http_client::{ApiError, Client, Response};
+use crate::output::section;
+use crate::show;
+use tumen_dto::alloc::AllocListStub;
+use tumen_dto::deployment::Deployment;
+use tumen_model::why::Why;
 
 /// The interval between frames of the spinner.
 const TICK: Duration = Duration::from_millis(100);
@@ -169,7 +169,7 @@ fn rollback(client: &Client, failed: &Deployment) -> Result<Option<String>, Comm
     let started = Instant::now();
     let path = format!(
         "/v1/job/{}/deployment",
-        crate::cli::http_client::escape(&failed.job_id)
+        crate::http_client::escape(&failed.job_id)
     );
     while started.elapsed() < ROLLBACK_TIMEOUT {
         let call = client.get(path.as_str()).namespace(&failed.namespace);

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::format;
-use crate::cli::show::metrics;
-use crate::http::dto::alloc::AllocListStub;
-use crate::http::dto::eval::Evaluation;
+use crate::format;
+use crate::show::metrics;
+use tumen_dto::alloc::AllocListStub;
+use tumen_dto::eval::Evaluation;
 
 /// A line of output.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -190,7 +190,7 @@ impl EvalProgress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::dto::alloc::AllocMetric;
+    use tumen_dto::alloc::AllocMetric;
 
     fn eval(status: &str) -> Evaluation {
         Evaluation {

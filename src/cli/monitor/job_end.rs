@@ -4,11 +4,11 @@ use serde_json::Value;
 
 use super::eval::Line;
 use super::{POLL_INTERVAL, WAIT, print, with_retries};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::format;
-use crate::cli::http_client::{Client, escape};
-use crate::http::dto::alloc::AllocListStub;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::format;
+use crate::http_client::{Client, escape};
+use tumen_dto::alloc::AllocListStub;
 
 /// Waits until a job is dead. It is an error if one of its allocations failed and was not replaced.
 pub fn job_end(

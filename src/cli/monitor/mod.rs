@@ -1,7 +1,7 @@
 //! Monitors an evaluation and its deployment until both have ended.
 //!
 //! This module queries and prints; [`eval::EvalProgress`] and
-//! [`show::deployment`](crate::cli::show::deployment) format the text, without I/O. Reads that fail
+//! [`show::deployment`](crate::show::deployment) format the text, without I/O. Reads that fail
 //! because a server or the leader is unavailable are retried for [`OUTAGE_MAX`].
 
 pub mod block;
@@ -17,11 +17,11 @@ use serde::de::DeserializeOwned;
 use super::context::Ctx;
 use super::error::{CommandError, CommandResult, ErrorContext, OK};
 use super::http_client::{ApiError, Call, Client};
-use crate::http::dto::alloc::AllocListStub;
-use crate::http::dto::eval::Evaluation;
 use eval::{EvalProgress, Finished, Line};
 pub use job_end::job_end;
 pub use regions::regions;
+use tumen_dto::alloc::AllocListStub;
+use tumen_dto::eval::Evaluation;
 
 /// The wait of a blocking query.
 const WAIT: Duration = Duration::from_secs(2);

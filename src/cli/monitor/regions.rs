@@ -2,14 +2,14 @@
 
 use super::eval::Line;
 use super::{POLL_INTERVAL, print, with_retries};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::format;
-use crate::cli::http_client::{ApiError, Client, escape};
-use crate::cli::jobfile::JobFile;
-use crate::http::dto::deployment::Deployment;
-use crate::http::dto::eval::Evaluation;
-use crate::model::draft::JobDraft;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::format;
+use crate::http_client::{ApiError, Client, escape};
+use crate::jobfile::JobFile;
+use tumen_admission::draft::JobDraft;
+use tumen_dto::deployment::Deployment;
+use tumen_dto::eval::Evaluation;
 
 /// The job in one region.
 struct Region<'a> {

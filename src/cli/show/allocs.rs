@@ -1,9 +1,9 @@
 //! Formats the table of allocations.
 
-use crate::cli::context::Ctx;
-use crate::cli::format;
-use crate::cli::output::table;
-use crate::http::dto::alloc::AllocListStub;
+use crate::context::Ctx;
+use crate::format;
+use crate::output::table;
+use tumen_dto::alloc::AllocListStub;
 
 /// The table, or a message if there are no allocations.
 pub fn list(ctx: &Ctx, allocs: &[AllocListStub], verbose: bool) -> String {

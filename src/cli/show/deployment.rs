@@ -2,9 +2,9 @@
 
 use jiff::tz::TimeZone;
 
-use crate::cli::format;
-use crate::cli::output::{Pairs, bold, table};
-use crate::http::dto::deployment::{Deployment, DeploymentState};
+use crate::format;
+use crate::output::{Pairs, bold, table};
+use tumen_dto::deployment::{Deployment, DeploymentState};
 
 /// Header and table of one deployment.
 pub fn block(deployment: &Deployment, verbose: bool, zone: &TimeZone) -> String {

@@ -3,8 +3,8 @@
 //! Every line starts with a marker for its kind of change. Siblings align: a shorter marker is
 //! padded to the longest among them, and values start in one column.
 
-use crate::cli::format::quoted;
-use crate::http::dto::diff::{FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff};
+use crate::format::quoted;
+use tumen_dto::diff::{FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff};
 
 /// The diff; blocks of unchanged or new parts only when `verbose`. Ends without a newline.
 pub fn render(diff: &JobDiff, verbose: bool) -> String {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::format;
-use crate::cli::output::table;
-use crate::http::dto::alloc::AllocMetric;
+use crate::format;
+use crate::output::table;
+use tumen_dto::alloc::AllocMetric;
 
 /// The reasons, one line each, each after `prefix`.
 pub fn reasons(metric: &AllocMetric, prefix: &str) -> Vec<String> {

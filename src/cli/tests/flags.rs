@@ -6,7 +6,7 @@
 
 use clap::{ArgMatches, Command, FromArgMatches as _};
 
-use crate::cli::{cmd, go_flags};
+use crate::{cmd, go_flags};
 
 /// A value for each type of flag.
 const VALUES: [&str; 7] = ["7", "7s", "a=7", "true", "docker", "fail", "127.0.0.1"];

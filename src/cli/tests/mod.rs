@@ -11,15 +11,14 @@ mod streams;
 
 use std::cell::RefCell;
 use std::io::Write;
-use std::path::Path;
 use std::rc::Rc;
 
 use jiff::tz::TimeZone;
 
 use super::context::{Ctx, Out};
 use super::{execute, show};
-use crate::http::dto::jobs::JobPlanResponse;
 use server::Server;
+use tumen_dto::jobs::JobPlanResponse;
 
 /// The fixed time: 2026-11-22T18:53:00Z.
 const NOW: i64 = 1_795_373_580_000_000_000;
@@ -141,7 +140,7 @@ fn transcript(lines: &[String]) -> String {
 }
 
 fn check(name: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+    let path = tumen_test_support::root()
         .join("src/cli/tests/golden")
         .join(name);
     let expected = std::fs::read_to_string(&path).unwrap();
@@ -175,7 +174,7 @@ macro_rules! golden {
 
         #[test]
         fn every_golden_file_has_a_test() {
-            let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/cli/tests/golden");
+            let folder = tumen_test_support::root().join("src/cli/tests/golden");
             let known = ["diffs.txt", $($file),*];
             for entry in std::fs::read_dir(folder).unwrap() {
                 let name = entry.unwrap().file_name().into_string().unwrap();
@@ -297,7 +296,7 @@ fn diffs_match_the_golden_file() {
         let text = anstream::adapter::strip_str(&text);
         actual.push_str(&format!("### {target} {at}\n{text}\n\n"));
     }
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/cli/tests/golden/diffs.txt");
+    let path = tumen_test_support::root().join("src/cli/tests/golden/diffs.txt");
     if std::env::var_os("TUMEN_BLESS").is_some() {
         std::fs::write(&path, &actual).unwrap();
     }

@@ -3,8 +3,8 @@
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
 
-use crate::cli::cmd;
-use crate::reference_page::{check, row};
+use crate::cmd;
+use tumen_test_support::reference_page::{check, row};
 
 /// The help heading of the common flags, which are listed once.
 const GENERAL: &str = "General options";

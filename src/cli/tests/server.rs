@@ -4,7 +4,6 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::path::Path;
 use std::sync::Arc;
 
 /// Responses by `METHOD target`; the last one of a list is repeated.
@@ -234,8 +233,7 @@ pub fn bodies(file: &str, target: &str) -> Vec<String> {
 }
 
 fn recorded(file: &str) -> Routes {
-    let path =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/http/{file}.http"));
+    let path = tumen_test_support::root().join(format!("tests/fixtures/http/{file}.http"));
     parse(&std::fs::read_to_string(path).unwrap())
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::server::Server;
 use super::{ClosedPipe, context, words};
-use crate::cli::execute;
+use crate::execute;
 
 /// The timeout for a command to close its connection.
 const LIMIT: Duration = Duration::from_secs(20);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 
-use crate::client::task_runner::TaskCommand;
-use crate::model::Allocation;
+use crate::task_runner::TaskCommand;
+use tumen_model::Allocation;
 
 use super::report::DISCONNECTED;
 use super::{AllocCommand, AllocRunner, CommandReply};

@@ -21,30 +21,30 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::env::alloc_fs::AllocFs;
-use crate::env::{Env, TaskSet as Tasks};
-use crate::model::job::TaskGroup;
-use crate::model::{
+use tumen_env::alloc_fs::AllocFs;
+use tumen_env::{Env, TaskSet as Tasks};
+use tumen_model::job::TaskGroup;
+use tumen_model::{
     AllocUpdate, Allocation, Node, ServiceRegistration, SmallMap, TaskEvent, TaskPhase, TaskState,
     Timestamp,
 };
-use crate::rpc::TaskSocket;
-use crate::rpc::api::Api;
-use crate::rpc::node::{CheckResult, Nodes};
+use tumen_rpc::TaskSocket;
+use tumen_rpc::api::Api;
+use tumen_rpc::node::{CheckResult, Nodes};
 
 use super::alloc_sync::AllocSync;
 use super::artifact::ArtifactOptions;
 use super::checks::CheckSet;
-use super::driver::{Drivers, KnownNetwork, TaskHandle};
 use super::health::HealthTracker;
 use super::health_changes::HealthChanges;
-use super::network::Networks;
 use super::state_db::{AllocRecord, StateDb};
 use super::task_runner::{TaskCommand, TaskReport};
 use super::task_state::Input;
 use super::task_templates::{ClusterValues, TemplateConfig};
 use super::vault::Vault;
 use restarts::DelayedRestart;
+use tumen_drivers::network::Networks;
+use tumen_drivers::{Drivers, KnownNetwork, TaskHandle};
 
 /// How many messages an inbox holds before its sender waits or is refused.
 pub const INBOX_MAX: usize = 64;
@@ -67,12 +67,12 @@ pub struct ClientContext {
     /// The node as it is registered now.
     pub node: watch::Receiver<Arc<Node>>,
     /// The values that templates on this node read.
-    pub(in crate::client) template_values: ClusterValues,
+    pub(crate) template_values: ClusterValues,
     pub template_config: Arc<TemplateConfig>,
     /// Whether tasks read the cluster's data with rights of their own.
     pub acl_enabled: bool,
     /// `None`: tasks do not use Vault.
-    pub(in crate::client) vault: Option<Arc<Vault>>,
+    pub(crate) vault: Option<Arc<Vault>>,
     pub task_sockets: mpsc::Sender<TaskSocket>,
 }
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::client::lifecycle::TaskCoordinator;
-use crate::env::timeout;
-use crate::model::{AllocClientStatus, AllocUpdate, SmallMap, TaskPhase, TaskState};
+use crate::lifecycle::TaskCoordinator;
+use tumen_env::timeout;
+use tumen_model::{AllocClientStatus, AllocUpdate, SmallMap, TaskPhase, TaskState};
 
 use super::{AllocRunner, AllocState};
 

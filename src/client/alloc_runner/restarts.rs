@@ -1,9 +1,9 @@
 //! Restarts that users request. As when an allocation stops, the services of the tasks are
 //! deregistered first, and the tasks get their signal after the shutdown delay.
 
-use crate::client::task_runner::TaskCommand;
-use crate::model::service::Service;
-use crate::model::{TaskPhase, Timestamp};
+use crate::task_runner::TaskCommand;
+use tumen_model::service::Service;
+use tumen_model::{TaskPhase, Timestamp};
 
 use super::commands::{NOT_RUNNING, respond};
 use super::{AllocRunner, CommandReply};

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use crate::client::checks::{CheckSet, RunningTasks};
-use crate::client::health::{HealthInputs, HealthRule, HealthStatus, HealthTracker};
-use crate::client::service_registration::{self as registration, Addresses};
-use crate::client::task_runner::TaskCommand;
-use crate::client::task_state::Input;
-use crate::model::connect::proxy_config;
-use crate::model::service::Service;
-use crate::model::{Node, ServiceHealth, ServiceRegistration, Task, Timestamp};
-use crate::rpc::node::CheckResult;
+use crate::checks::{CheckSet, RunningTasks};
+use crate::health::{HealthInputs, HealthRule, HealthStatus, HealthTracker};
+use crate::service_registration::{self as registration, Addresses};
+use crate::task_runner::TaskCommand;
+use crate::task_state::Input;
+use tumen_model::connect::proxy_config;
+use tumen_model::service::Service;
+use tumen_model::{Node, ServiceHealth, ServiceRegistration, Task, Timestamp};
+use tumen_rpc::node::CheckResult;
 
 use super::AllocRunner;
 

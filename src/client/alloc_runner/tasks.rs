@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use crate::client::driver::TaskDirs;
-use crate::client::lifecycle::{KillReason, TaskAction, TaskCoordinator};
-use crate::client::state_db::TaskRecord;
-use crate::client::task_env::TaskEnv;
-use crate::client::task_runner::{ApiSocket, TaskCommand, TaskRunner};
-use crate::client::task_state::{Input, TaskStateMachine};
-use crate::client::task_templates::{Renderer, TaskReads, TaskTemplates};
-use crate::model::access::TaskCaller;
-use crate::model::connect::PROXY_DRIVER;
-use crate::model::job::{JobType, Task};
-use crate::model::operation::NodeCredentials;
-use crate::model::{TaskEvent, TaskPhase};
+use crate::lifecycle::{KillReason, TaskAction, TaskCoordinator};
+use crate::state_db::TaskRecord;
+use crate::task_runner::{ApiSocket, TaskCommand, TaskRunner};
+use crate::task_state::{Input, TaskStateMachine};
+use crate::task_templates::{Renderer, TaskReads, TaskTemplates};
+use tumen_drivers::TaskDirs;
+use tumen_drivers::task_env::TaskEnv;
+use tumen_model::access::TaskCaller;
+use tumen_model::connect::PROXY_DRIVER;
+use tumen_model::job::{JobType, Task};
+use tumen_model::operation::NodeCredentials;
+use tumen_model::{TaskEvent, TaskPhase};
 
 use super::{AllocRunner, INBOX_MAX};
 

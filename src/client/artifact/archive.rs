@@ -12,7 +12,7 @@ use zip::ZipArchive;
 
 use super::request::Failure;
 use super::unpack::Unpacker;
-use crate::model::artifact::ArchiveChoice;
+use tumen_model::artifact::ArchiveChoice;
 
 /// The type of an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]

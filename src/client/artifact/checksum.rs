@@ -11,7 +11,7 @@ use sha2::{Sha256, Sha512};
 
 use super::http;
 use super::request::{Failure, Request};
-use crate::model::artifact::checksum_type;
+use tumen_model::artifact::checksum_type;
 
 /// Compares the file with `type:digits`, with digits alone, or with the list at `file:URL`.
 pub(super) fn verify(request: &Request, file: &Path, expected: &str) -> Result<(), Failure> {

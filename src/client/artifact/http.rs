@@ -8,7 +8,7 @@ use ureq::{Agent, Body, Error};
 
 use super::process::save;
 use super::request::{Failure, Request};
-use crate::env::tls::provider;
+use tumen_env::tls::provider;
 
 const CONNECT_MAX: Duration = Duration::from_secs(30);
 /// The maximum size of a list of checksums.

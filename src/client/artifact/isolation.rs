@@ -12,7 +12,7 @@ use rustix::mount::{MountPropagationFlags, mount_bind, mount_change};
 use rustix::process::chdir;
 
 use super::request::Isolation;
-use crate::env::real::become_user;
+use tumen_env::real::become_user;
 
 /// What programs need to run, to resolve names and to verify certificates.
 const READABLE: [&str; 12] = [

@@ -24,13 +24,13 @@ use futures_util::{StreamExt, stream};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 
-use super::driver::{EventSink, TaskDirs, user_ids};
-use super::task_env::TaskEnv;
-use crate::env::alloc_fs::{AllocFs, FsError, RootedPath};
-use crate::env::{Env, timeout};
-use crate::model::artifact::{Artifact, Protocol, Source};
-use crate::model::error_chain;
-use crate::model::job::Task;
+use tumen_drivers::task_env::TaskEnv;
+use tumen_drivers::{EventSink, TaskDirs, user_ids};
+use tumen_env::alloc_fs::{AllocFs, FsError, RootedPath};
+use tumen_env::{Env, timeout};
+use tumen_model::artifact::{Artifact, Protocol, Source};
+use tumen_model::error_chain;
+use tumen_model::job::Task;
 
 pub use process::{FETCH_ARTIFACT, fetch_artifact_main};
 pub use request::{ExtraPath, Limits};

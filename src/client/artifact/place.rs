@@ -6,11 +6,11 @@ use futures_util::future::BoxFuture;
 
 use super::ArtifactDownloads;
 use super::request::OUT;
-use crate::client::links;
-use crate::env::alloc_fs::{AllocFs, FsError, RootedPath};
-use crate::model::artifact::Mode;
-use crate::model::error_chain;
-use crate::model::job::Task;
+use crate::links;
+use tumen_env::alloc_fs::{AllocFs, FsError, RootedPath};
+use tumen_model::artifact::Mode;
+use tumen_model::error_chain;
+use tumen_model::job::Task;
 
 /// Moves the result in `dir` to `destination`, which is relative to the task's directory or a path
 /// of the host in the allocation's. Existing directories keep their other files.

@@ -16,7 +16,7 @@ use super::archive::{self, Archive};
 use super::request::{Failure, Message, OUT, Request};
 use super::unpack::{Unpacker, check_links};
 use super::{checksum, git, http, isolation};
-use crate::model::artifact::{Mode, Protocol};
+use tumen_model::artifact::{Mode, Protocol};
 
 /// The hidden subcommand.
 pub const FETCH_ARTIFACT: &str = "__artifact";

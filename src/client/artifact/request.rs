@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::artifact::{Mode, Source};
+use tumen_model::artifact::{Mode, Source};
 
 /// The directory with the result, below the one in which the process is started.
 pub(super) const OUT: &str = "out";

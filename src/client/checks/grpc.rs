@@ -5,9 +5,9 @@ use hyper::{HeaderMap, Method, Request};
 
 use super::http::OUTPUT_MAX;
 use super::tls;
-use crate::env::{Conn, Env};
-use crate::model::address::join_host_port;
-use crate::model::service::GrpcCheck;
+use tumen_env::{Conn, Env};
+use tumen_model::address::join_host_port;
+use tumen_model::service::GrpcCheck;
 
 /// The status in a response of a service that works.
 const SERVING: u64 = 1;

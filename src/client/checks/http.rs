@@ -11,8 +11,8 @@ use hyper::{Method, Request, StatusCode};
 use url::Url;
 
 use super::tls;
-use crate::env::{Env, http1, timeout};
-use crate::model::address::join_host_port;
+use tumen_env::{Env, http1, timeout};
+use tumen_model::address::join_host_port;
 
 /// How many bytes of a response's body are kept as output.
 pub(super) const OUTPUT_MAX: usize = 3 * 1024;

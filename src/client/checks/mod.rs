@@ -18,10 +18,10 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::env::{Env, TaskSet as Tasks};
-use crate::model::service::{CheckKind, OnUpdate};
-use crate::model::{ServiceHealth, Timestamp};
-use crate::rpc::node::{CheckResult, CheckStatus};
+use tumen_env::{Env, TaskSet as Tasks};
+use tumen_model::service::{CheckKind, OnUpdate};
+use tumen_model::{ServiceHealth, Timestamp};
+use tumen_rpc::node::{CheckResult, CheckStatus};
 
 use super::service_registration::CheckTarget;
 pub use script::RunningTasks;

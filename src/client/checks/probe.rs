@@ -8,13 +8,13 @@ use tokio::sync::watch;
 
 use super::http::CheckRequest;
 use super::{RunningTasks, grpc, script};
-use crate::env::{Conn, Env, timeout};
-use crate::model::Timestamp;
-use crate::model::address::join_host_port;
-use crate::model::service::CheckKind;
-use crate::rpc::node::{CheckResult, CheckStatus};
+use tumen_env::{Conn, Env, timeout};
+use tumen_model::Timestamp;
+use tumen_model::address::join_host_port;
+use tumen_model::service::CheckKind;
+use tumen_rpc::node::{CheckResult, CheckStatus};
 
-use crate::client::service_registration::CheckTarget;
+use crate::service_registration::CheckTarget;
 
 /// The service works, but is busy.
 const TOO_MANY_REQUESTS: u16 = 429;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::http::OUTPUT_MAX;
-use crate::client::driver::{Driver, ExecRequest, TaskHandle};
-use crate::model::service::ScriptCheck;
-use crate::rpc::node::{CheckStatus, ExecInput, ExecOutput};
+use tumen_drivers::{Driver, ExecRequest, TaskHandle};
+use tumen_model::service::ScriptCheck;
+use tumen_rpc::node::{CheckStatus, ExecInput, ExecOutput};
 
 /// The tasks in which commands can run, by name.
 pub type RunningTasks = BTreeMap<String, (Arc<dyn Driver>, TaskHandle)>;

@@ -2,8 +2,8 @@
 //!
 //! Pure.
 
-use crate::model::service::{Check, CheckThresholds, ServiceHealth};
-use crate::rpc::node::CheckStatus;
+use tumen_model::service::{Check, CheckThresholds, ServiceHealth};
+use tumen_rpc::node::CheckStatus;
 
 /// The status of a check, which changes after as many results in a row as its thresholds ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,10 +10,10 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
 use super::*;
-use crate::client::driver::mock::MockDriver;
-use crate::client::driver::{Driver, DriverState, LogTarget, TaskHandle};
-use crate::env::timeout;
-use crate::model::service::{
+use tumen_drivers::mock::MockDriver;
+use tumen_drivers::{Driver, DriverState, LogTarget, TaskHandle};
+use tumen_env::timeout;
+use tumen_model::service::{
     AddressMode, Check, CheckKind, CheckRestart as RestartPolicy, CheckThresholds, GrpcCheck,
     OnUpdate, ScriptCheck,
 };
@@ -133,7 +133,7 @@ async fn serve(tls: Option<TlsAcceptor>, respond: fn(&str) -> String) -> u16 {
     tokio::spawn(async move {
         let mut open = Vec::new();
         while let Ok((stream, _)) = listener.accept().await {
-            let mut conn: crate::env::Conn = match &tls {
+            let mut conn: tumen_env::Conn = match &tls {
                 Some(tls) => match tls.accept(stream).await {
                     Ok(stream) => Box::new(stream),
                     Err(_) => continue,
@@ -179,7 +179,7 @@ fn with_length(status: &str, body: &str) -> String {
 fn acceptor() -> TlsAcceptor {
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_string()]).unwrap();
     let key = own.signing_key.serialize_der().try_into().unwrap();
-    let mut config = ServerConfig::builder_with_provider(crate::env::tls::provider())
+    let mut config = ServerConfig::builder_with_provider(tumen_env::tls::provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
@@ -233,7 +233,7 @@ async fn serve_grpc(tls: Option<TlsAcceptor>) -> u16 {
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let conn: crate::env::Conn = match &tls {
+            let conn: tumen_env::Conn = match &tls {
                 Some(tls) => Box::new(tls.accept(stream).await.unwrap()),
                 None => Box::new(stream),
             };

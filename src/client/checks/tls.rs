@@ -4,8 +4,8 @@ use std::sync::{Arc, LazyLock};
 
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::env::Conn;
-use crate::env::tls::{self, ClientConfig};
+use tumen_env::Conn;
+use tumen_env::tls::{self, ClientConfig};
 
 /// The configured name of a server, or else its host.
 pub(super) fn server_name<'a>(configured: &'a str, host: &'a str) -> &'a str {

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::client::alloc_runner::ClientContext;
-use crate::env::alloc_fs::{FsError, RootedPath, TreeEntry, TreeEntryKind};
-use crate::model::{AllocId, Node, error_chain};
-use crate::rpc::node::{NodeError, NodeRequest, NodeResponse};
+use crate::alloc_runner::ClientContext;
+use tumen_env::alloc_fs::{FsError, RootedPath, TreeEntry, TreeEntryKind};
+use tumen_model::{AllocId, Node, error_chain};
+use tumen_rpc::node::{NodeError, NodeRequest, NodeResponse};
 
 /// How much of a file is requested at once.
 const PART_BYTES: u32 = 4 << 20;

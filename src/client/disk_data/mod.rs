@@ -12,12 +12,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::alloc_runner::ClientContext;
-use crate::env::alloc_fs::{FsError, RootedPath};
-use crate::model::{
+use copy::{Copier, CopyError};
+use tumen_env::alloc_fs::{FsError, RootedPath};
+use tumen_model::{
     AllocClientStatus, AllocId, Allocation, Index, Node, NodeStatus, TaskGroup, error_chain,
 };
-use crate::rpc::api::{ApiError, Body, Query, Read};
-use copy::{Copier, CopyError};
+use tumen_rpc::api::{ApiError, Body, Query, Read};
 
 /// How long one question about the old allocation waits for a change.
 const POLL_WAIT: Duration = Duration::from_secs(60);

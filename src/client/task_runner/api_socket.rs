@@ -4,12 +4,10 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::client::driver::TaskDirs;
-use crate::env::alloc_fs::{AllocFs, FsError, RootedPath};
-use crate::rpc::TaskSocket;
-
-/// The name of the socket in the directory for secrets.
-pub const API_SOCKET: &str = "api.sock";
+use tumen_drivers::TaskDirs;
+use tumen_drivers::task_env::API_SOCKET;
+use tumen_env::alloc_fs::{AllocFs, FsError, RootedPath};
+use tumen_rpc::TaskSocket;
 
 /// The socket of one task. It is closed when this is dropped.
 pub struct ApiSocket {

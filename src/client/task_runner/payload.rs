@@ -1,9 +1,9 @@
 //! Writes the payload of a dispatch to the file that a task asks for.
 
-use crate::client::driver::TaskDirs;
-use crate::env::alloc_fs::{AllocFs, FsError, RootedPath};
-use crate::model::Allocation;
-use crate::model::job::Task;
+use tumen_drivers::TaskDirs;
+use tumen_env::alloc_fs::{AllocFs, FsError, RootedPath};
+use tumen_model::Allocation;
+use tumen_model::job::Task;
 
 /// Writes the payload, if the job was dispatched and the task has a `dispatch_payload` block.
 pub(super) async fn write_payload(

@@ -9,22 +9,22 @@ use std::sync::Arc;
 
 use super::api_socket::ApiSocket;
 use super::payload::write_payload;
-use crate::client::artifact::{ArtifactDownloads, ArtifactOptions};
-use crate::client::driver::{
+use crate::artifact::{ArtifactDownloads, ArtifactOptions};
+use crate::task_templates::{
+    SecretSource, SecretValues, TaskReads, TaskTemplates, TaskValues, Variables,
+};
+use tumen_drivers::network::{Networks, resolver};
+use tumen_drivers::task_env::{TaskEnv, TaskPaths};
+use tumen_drivers::{
     Driver, EventSink, KnownNetwork, StartError, TaskDirs, TaskResources, TaskSpec, TaskVolume,
     granted_cores, granted_gpus, task_ports,
 };
-use crate::client::network::{Networks, resolver};
-use crate::client::task_env::{TaskEnv, TaskPaths};
-use crate::client::task_templates::{
-    SecretSource, SecretValues, TaskReads, TaskTemplates, TaskValues, Variables,
-};
-use crate::env::Env;
-use crate::env::alloc_fs::{AllocFs, FsError, MemoryDir, RootedPath};
-use crate::model::driver_config::DriverConfig;
-use crate::model::job::Task;
-use crate::model::resources::NetworkMode;
-use crate::model::{Allocation, ConfigValue, Node, TaskGroup, error_chain};
+use tumen_env::Env;
+use tumen_env::alloc_fs::{AllocFs, FsError, MemoryDir, RootedPath};
+use tumen_model::driver_config::DriverConfig;
+use tumen_model::job::Task;
+use tumen_model::resources::NetworkMode;
+use tumen_model::{Allocation, ConfigValue, Node, TaskGroup, error_chain};
 
 /// What the preparation of a task needs.
 pub(super) struct TaskSetup {

@@ -1,5 +1,5 @@
 use super::*;
-use crate::model::job::RestartMode;
+use tumen_model::job::RestartMode;
 
 fn new_task(attempts: u32) -> TaskStateMachine {
     let policy = RestartPolicy {

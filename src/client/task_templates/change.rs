@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 use super::Requests;
-use crate::client::driver::TaskHandle;
-use crate::model::template::{ChangeMode, ChangeScript, Template};
+use tumen_drivers::TaskHandle;
+use tumen_model::template::{ChangeMode, ChangeScript, Template};
 
 /// The consequences of the changes since the task has last noticed one. They take effect together.
 #[derive(Debug, Default)]
@@ -87,8 +87,8 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::client::driver::{DriverState, LogTarget};
-    use crate::model::AllocId;
+    use tumen_drivers::{DriverState, LogTarget};
+    use tumen_model::AllocId;
 
     fn template(mode: ChangeMode) -> Template {
         Template {

@@ -7,16 +7,16 @@ use super::evaluate::Evaluated;
 use super::file::{FileContext, TemplateFile};
 use super::saved::digest;
 use super::source::unknown;
-use crate::client::template::{Data, Dependency, Instance};
-use crate::model::address::join_host_port;
-use crate::model::connect::{
+use tumen_model::address::join_host_port;
+use tumen_model::connect::{
     MeshService, PROXY_DRIVER, PROXY_SUFFIX, ProxySettings, UpstreamSettings, proxy_service,
 };
-use crate::model::driver_config::{DriverConfig, Upstream};
-use crate::model::failpoints::Failpoint;
-use crate::model::job::Task;
-use crate::model::template::{ChangeMode, Template};
-use crate::model::{AllocId, ConfigValue};
+use tumen_model::driver_config::{DriverConfig, Upstream};
+use tumen_model::failpoints::Failpoint;
+use tumen_model::job::Task;
+use tumen_model::template::{ChangeMode, Template};
+use tumen_model::{AllocId, ConfigValue};
+use tumen_template::{Data, Dependency, Instance};
 
 /// A proxy whose settings are written.
 #[derive(Clone, Debug)]

@@ -7,8 +7,9 @@ use super::file::{Content, FileContext, TemplateFile};
 use super::read_files::ReadFiles;
 use super::saved::digest;
 use super::source::{WatchedValue, unknown};
-use crate::client::template::{self, Data, Dependency, Rendered};
-use crate::model::Timestamp;
+use tumen_model::Timestamp;
+use tumen_template as template;
+use tumen_template::{Data, Dependency, Rendered};
 
 /// A complete text.
 pub(super) struct Evaluated {

@@ -11,14 +11,14 @@ use super::read_files::ReadFiles;
 use super::saved::{SavedFile, digest};
 use super::source::{TaskReads, WatchedValue};
 use super::{Variables, env_file, paths};
-use crate::client::driver::TaskDirs;
-use crate::client::links;
-use crate::client::task_env::TaskEnv;
-use crate::client::template::Dependency;
-use crate::env::alloc_fs::{FsError, NewFile, RootedPath};
-use crate::env::{AllocFs, Env};
-use crate::model::error_chain;
-use crate::model::template::{Template, TemplateWait};
+use crate::links;
+use tumen_drivers::TaskDirs;
+use tumen_drivers::task_env::TaskEnv;
+use tumen_env::alloc_fs::{FsError, NewFile, RootedPath};
+use tumen_env::{AllocFs, Env};
+use tumen_model::error_chain;
+use tumen_model::template::{Template, TemplateWait};
+use tumen_template::Dependency;
 
 /// The longest template and the longest rendered file, in bytes.
 pub(super) const SIZE_MAX: usize = 16 << 20;

@@ -8,12 +8,12 @@ use super::evaluate::Evaluated;
 use super::file::{FileContext, TemplateFile};
 use super::saved::digest;
 use super::source::unknown;
-use crate::client::template::{Data, Dependency};
-use crate::model::AllocId;
-use crate::model::identity::Identity;
-use crate::model::job::Task;
-use crate::model::template::Template;
-use crate::model::vault::VaultAccess;
+use tumen_model::AllocId;
+use tumen_model::identity::Identity;
+use tumen_model::job::Task;
+use tumen_model::template::Template;
+use tumen_model::vault::VaultAccess;
+use tumen_template::{Data, Dependency};
 
 /// A file with a token.
 pub(super) struct TokenFile {

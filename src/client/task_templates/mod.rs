@@ -1,12 +1,12 @@
 //! Renders the templates of a task: before it starts, and while it runs when a value changes.
 //!
 //! **Owns** the files of `template` blocks, and the values that they read from the cluster.
-//! **Does not** know the template language ([`template`](super::template) does), and does not start
+//! **Does not** know the template language ([`template`](tumen_template) does), and does not start
 //! or stop the task: it asks the [task runner](super::task_runner).
 //!
 //! There is one [`Renderer`] per task with templates. In: the [`Requests`] of the task runner, and
 //! changed values. Out: its [`Progress`], which a starting task awaits, and commands for the task
-//! runner. The values are shared by all tasks of the node ([`WatchCache`](crate::rpc::watch_cache::WatchCache)).
+//! runner. The values are shared by all tasks of the node ([`WatchCache`](tumen_rpc::watch_cache::WatchCache)).
 //!
 //! Invariants:
 //! - Every read is confirmed by a quorum, so a file never gets a value older than one it had.
@@ -34,9 +34,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 
-use super::driver::{EventSink, TaskHandle};
-use super::task_env::TaskEnv;
-use crate::env::{Clock, timeout};
+use tumen_drivers::task_env::TaskEnv;
+use tumen_drivers::{EventSink, TaskHandle};
+use tumen_env::{Clock, timeout};
 
 pub use file::TemplateConfig;
 pub(super) use renderer::Renderer;

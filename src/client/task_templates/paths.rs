@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::client::driver::TaskDirs;
-use crate::env::alloc_fs::{FsError, RootedPath};
+use tumen_drivers::TaskDirs;
+use tumen_env::alloc_fs::{FsError, RootedPath};
 
 /// The file that a task knows as `path`; `path` has no references any more, and its directories
 /// are those of the host.

@@ -8,9 +8,9 @@ use tokio::time::Instant;
 
 use super::file::{FileContext, SIZE_MAX};
 use super::paths;
-use crate::client::links;
-use crate::env::alloc_fs::FsError;
-use crate::model::error_chain;
+use crate::links;
+use tumen_env::alloc_fs::FsError;
+use tumen_model::error_chain;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 

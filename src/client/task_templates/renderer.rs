@@ -13,33 +13,33 @@ use super::identity::{token_files, vault_files};
 use super::script;
 use super::source::TaskReads;
 use super::{Progress, Requests, SavedFile, SecretSource, TaskTemplates, TaskValues, Variables};
-use crate::client::driver::{Driver, TaskDirs, TaskHandle};
-use crate::client::state_db::StateDb;
-use crate::client::task_runner::TaskCommand;
-use crate::client::task_state::Input;
-use crate::env::{AllocFs, Env, TaskSet};
-use crate::model::connect::PROXY_DRIVER;
-use crate::model::job::Task;
-use crate::model::template::ChangeScript;
-use crate::model::{Allocation, TaskEvent, Timestamp};
+use crate::state_db::StateDb;
+use crate::task_runner::TaskCommand;
+use crate::task_state::Input;
+use tumen_drivers::{Driver, TaskDirs, TaskHandle};
+use tumen_env::{AllocFs, Env, TaskSet};
+use tumen_model::connect::PROXY_DRIVER;
+use tumen_model::job::Task;
+use tumen_model::template::ChangeScript;
+use tumen_model::{Allocation, TaskEvent, Timestamp};
 
 /// What a renderer needs.
-pub(in crate::client) struct Renderer {
-    pub(in crate::client) env: Env,
-    pub(in crate::client) fs: Arc<dyn AllocFs>,
-    pub(in crate::client) state_db: StateDb,
-    pub(in crate::client) values: TaskReads,
-    pub(in crate::client) config: Arc<TemplateConfig>,
-    pub(in crate::client) driver: Arc<dyn Driver>,
-    pub(in crate::client) alloc: Arc<Allocation>,
-    pub(in crate::client) task: Task,
-    pub(in crate::client) dirs: TaskDirs,
-    pub(in crate::client) commands: mpsc::Sender<Box<TaskCommand>>,
+pub(crate) struct Renderer {
+    pub(crate) env: Env,
+    pub(crate) fs: Arc<dyn AllocFs>,
+    pub(crate) state_db: StateDb,
+    pub(crate) values: TaskReads,
+    pub(crate) config: Arc<TemplateConfig>,
+    pub(crate) driver: Arc<dyn Driver>,
+    pub(crate) alloc: Arc<Allocation>,
+    pub(crate) task: Task,
+    pub(crate) dirs: TaskDirs,
+    pub(crate) commands: mpsc::Sender<Box<TaskCommand>>,
 }
 
 impl Renderer {
     /// Starts the renderer in `tasks`. It does nothing before [`TaskTemplates::begin`].
-    pub(in crate::client) fn start(self, tasks: &TaskSet) -> TaskTemplates {
+    pub(crate) fn start(self, tasks: &TaskSet) -> TaskTemplates {
         let token = tasks.token().child_token();
         let (requests, requests_seen) = watch::channel(Requests::default());
         let (progress, progress_seen) = watch::channel(Progress::Waiting(Default::default()));

@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 
 /// Digests of a file and of what it was rendered from. Not their text: it may be secret.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::client) struct SavedFile {
+pub(crate) struct SavedFile {
     /// Of the template and of everything that it read. Some functions give another text each time.
     pub(super) inputs: [u8; 32],
     pub(super) text: [u8; 32],

@@ -1,10 +1,10 @@
 //! Runs the command of a `change_script` in the task.
 
-use crate::client::driver::{Driver, ExecRequest, TaskHandle};
-use crate::env::{Clock, timeout};
-use crate::model::duration;
-use crate::model::template::ChangeScript;
-use crate::rpc::node::ExecOutput;
+use tumen_drivers::{Driver, ExecRequest, TaskHandle};
+use tumen_env::{Clock, timeout};
+use tumen_model::duration;
+use tumen_model::template::ChangeScript;
+use tumen_rpc::node::ExecOutput;
 
 /// Runs the command to its end. An exit code other than 0 is an error.
 pub(super) async fn run(

@@ -8,23 +8,23 @@ use futures_util::future::{BoxFuture, pending, select_all};
 
 use super::source::{TaskReads, WatchedValue, nomad_name};
 use super::{SILENCE_MAX, report};
-use crate::client::driver::EventSink;
-use crate::client::task_env::TaskEnv;
-use crate::client::template::{Data, Dependency};
-use crate::env::{Clock, timeout};
-use crate::model::secret::{Provider, Secret, without_folder};
+use tumen_drivers::EventSink;
+use tumen_drivers::task_env::TaskEnv;
+use tumen_env::{Clock, timeout};
+use tumen_model::secret::{Provider, Secret, without_folder};
+use tumen_template::{Data, Dependency};
 
 /// The items by their names in the task: `secret.NAME.ITEM`.
-pub(in crate::client) type SecretValues = BTreeMap<String, String>;
+pub(crate) type SecretValues = BTreeMap<String, String>;
 
 /// Where the secrets of a task come from.
-pub(in crate::client) struct SecretSource<'a> {
-    pub(in crate::client) clock: &'a dyn Clock,
-    pub(in crate::client) cluster: &'a TaskReads,
+pub(crate) struct SecretSource<'a> {
+    pub(crate) clock: &'a dyn Clock,
+    pub(crate) cluster: &'a TaskReads,
     /// That of the job.
-    pub(in crate::client) namespace: &'a str,
+    pub(crate) namespace: &'a str,
     /// For references in paths.
-    pub(in crate::client) env: &'a TaskEnv,
+    pub(crate) env: &'a TaskEnv,
 }
 
 /// A secret with the variables that may hold it, the first choice first.
@@ -35,7 +35,7 @@ struct Wanted<'a> {
 
 impl SecretSource<'_> {
     /// Reads the current values. Waits for variables that do not exist, which `events` then name.
-    pub(in crate::client) async fn read(
+    pub(crate) async fn read(
         &self,
         secrets: &[Secret],
         events: Option<&EventSink>,

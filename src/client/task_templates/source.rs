@@ -7,17 +7,17 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
-use crate::client::Identity;
-use crate::client::template::{Data, Dependency, Instance, NodeInfo, ServiceSummary, Variable};
-use crate::client::vault::{Vault, VaultSession};
-use crate::env::{Env, TaskSet, tls};
-use crate::model::access::TaskCaller;
-use crate::model::connect::{CertificateRequest, PROXY_SUFFIX, ProxyIdentity};
-use crate::model::failpoints::Failpoint;
-use crate::model::identity::TokenRequest;
-use crate::model::{AllocId, Caller, Index, Node, ServiceRegistration, Timestamp, VariableMeta};
-use crate::rpc::api::{Api, ApiError, Body, Query, Read};
-use crate::rpc::watch_cache::{Source, WatchCache, Watched};
+use crate::Identity;
+use crate::vault::{Vault, VaultSession};
+use tumen_env::{Env, TaskSet, tls};
+use tumen_model::access::TaskCaller;
+use tumen_model::connect::{CertificateRequest, PROXY_SUFFIX, ProxyIdentity};
+use tumen_model::failpoints::Failpoint;
+use tumen_model::identity::TokenRequest;
+use tumen_model::{AllocId, Caller, Index, Node, ServiceRegistration, Timestamp, VariableMeta};
+use tumen_rpc::api::{Api, ApiError, Body, Query, Read};
+use tumen_rpc::watch_cache::{Source, WatchCache, Watched};
+use tumen_template::{Data, Dependency, Instance, NodeInfo, ServiceSummary, Variable};
 
 /// How long one read waits for a change.
 const READ_WAIT: Duration = Duration::from_secs(300);
@@ -28,17 +28,17 @@ const TOKEN_PAUSE: Duration = Duration::from_secs(1);
 /// A value, and the task that reads it. `None`: all tasks may read the same, so they share it.
 pub(super) type ValueKey = (Option<Arc<TaskCaller>>, Dependency);
 /// The values that templates on this node read.
-pub(in crate::client) type ClusterValues = WatchCache<ValueKey, Arc<Data>>;
+pub(crate) type ClusterValues = WatchCache<ValueKey, Arc<Data>>;
 pub(super) type WatchedValue = Watched<ValueKey, Arc<Data>>;
 
 /// The values of the cluster that one task reads.
 #[derive(Clone)]
-pub(in crate::client) struct TaskReads {
-    pub(in crate::client) values: ClusterValues,
+pub(crate) struct TaskReads {
+    pub(crate) values: ClusterValues,
     /// The task, if its rights count.
-    pub(in crate::client) caller: Option<Arc<TaskCaller>>,
+    pub(crate) caller: Option<Arc<TaskCaller>>,
     /// Its access to Vault, if it has one.
-    pub(in crate::client) vault: Option<Arc<VaultSession>>,
+    pub(crate) vault: Option<Arc<VaultSession>>,
 }
 
 impl TaskReads {
@@ -55,7 +55,7 @@ impl TaskReads {
 
 /// The values of the cluster behind `api`, for the node with this identity. Their reads run in
 /// `tasks`.
-pub(in crate::client) fn cluster_values(
+pub(crate) fn cluster_values(
     env: &Env,
     api: &Arc<dyn Api>,
     node: Identity,

@@ -1,9 +1,9 @@
 //! The data of replaced allocations: `ephemeral_disk`.
 
 use super::*;
-use crate::env::AllocFs;
-use crate::env::alloc_fs::RootedPath;
-use crate::model::job::DiskData;
+use tumen_env::AllocFs;
+use tumen_env::alloc_fs::RootedPath;
+use tumen_model::job::DiskData;
 
 fn with_data(n: u128, previous: Option<AllocId>) -> Allocation {
     let mut alloc = alloc(n, "service", json!({}));

@@ -1,12 +1,12 @@
 //! The client while the container engine is unavailable or does not respond.
 
 use super::*;
-use crate::client::driver::{
+use tumen_drivers::task_env::TaskPaths;
+use tumen_drivers::{
     DriverError, DriverFingerprint, EventSink, ExecRequest, ExitResult, StartError, TaskDirs,
     TaskHandle, TaskSpec,
 };
-use crate::client::task_env::TaskPaths;
-use crate::rpc::node::{ExecStream, TaskStats};
+use tumen_rpc::node::{ExecStream, TaskStats};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outage {

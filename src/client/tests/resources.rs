@@ -1,8 +1,8 @@
 //! The resources that a task may use.
 
 use super::*;
-use crate::client::driver::TaskResources;
-use crate::model::resources::AllocatedTask;
+use tumen_drivers::TaskResources;
+use tumen_model::resources::AllocatedTask;
 
 /// Without memory oversubscription the scheduler grants less than the job asks for.
 #[test]

@@ -1,10 +1,10 @@
 //! Rendered files in the life of a task.
 
 use super::*;
-use crate::env::AllocFs;
-use crate::env::alloc_fs::RootedPath;
-use crate::model::TaskEvent;
-use crate::model::variable::Items;
+use tumen_env::AllocFs;
+use tumen_env::alloc_fs::RootedPath;
+use tumen_model::TaskEvent;
+use tumen_model::variable::Items;
 
 /// A task that prints the variable `VALUE`, with these templates.
 fn with_templates(n: u128, templates: serde_json::Value) -> Allocation {

@@ -8,7 +8,7 @@ use hyper::{Method, StatusCode};
 use serde_json::Value;
 
 use super::Vault;
-use crate::env::fetch::{Fetch, Limits, Redirects, Trust};
+use tumen_env::fetch::{Fetch, Limits, Redirects, Trust};
 
 /// How long a request may take, and the longest response in bytes.
 const LIMITS: Limits = Limits {

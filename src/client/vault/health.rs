@@ -13,10 +13,10 @@ use tokio::sync::watch;
 
 use super::Vault;
 use super::api::{VaultError, VaultRequest};
-use crate::client::state_db::StateDb;
-use crate::env::fetch::Limits;
-use crate::env::store::StoreError;
-use crate::model::vault::DEFAULT_CLUSTER;
+use crate::state_db::StateDb;
+use tumen_env::fetch::Limits;
+use tumen_env::store::StoreError;
+use tumen_model::vault::DEFAULT_CLUSTER;
 
 /// How often Vault is asked until it has responded, and then.
 const RETRY: Duration = Duration::from_secs(15);
@@ -27,11 +27,11 @@ const LIMITS: Limits = Limits {
 };
 
 /// By their names; empty: Vault has not responded yet.
-pub(in crate::client) type VaultAttributes = BTreeMap<String, String>;
+pub(crate) type VaultAttributes = BTreeMap<String, String>;
 
 impl Vault {
     /// The attributes of the node, which change when Vault has responded.
-    pub(in crate::client) async fn attributes(
+    pub(crate) async fn attributes(
         self: &Arc<Self>,
         state_db: &StateDb,
     ) -> Result<watch::Receiver<VaultAttributes>, StoreError> {

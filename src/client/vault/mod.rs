@@ -24,14 +24,14 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::StartError;
-use super::driver::TaskDirs;
 use super::state_db::StateDb;
-use crate::env::alloc_fs::AllocFs;
-use crate::env::tls::{self, ClientConfig, FileError, Identity};
-use crate::env::{Clock, Env, TaskSet};
-use crate::model::access::TaskCaller;
-use crate::model::vault::VaultAccess;
-use crate::rpc::api::Api;
+use tumen_drivers::TaskDirs;
+use tumen_env::alloc_fs::AllocFs;
+use tumen_env::tls::{self, ClientConfig, FileError, Identity};
+use tumen_env::{Clock, Env, TaskSet};
+use tumen_model::access::TaskCaller;
+use tumen_model::vault::VaultAccess;
+use tumen_rpc::api::Api;
 
 pub(super) use health::VaultAttributes;
 pub use session::VaultSession;

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::api::VaultError;
 use super::session::{Inner, seconds};
-use crate::client::template::{Data, Dependency, VaultSecret};
-use crate::model::Index;
+use tumen_model::Index;
+use tumen_template::{Data, Dependency, VaultSecret};
 
 /// How often secrets are read again that do not expire.
 const REREAD: Duration = Duration::from_secs(300);

@@ -15,15 +15,15 @@ use tokio_util::sync::DropGuard;
 use super::Vault;
 use super::api::{VaultError, VaultRequest};
 use super::secrets::{Lease, SecretKey};
-use crate::client::driver::TaskDirs;
-use crate::client::template::{Data, Dependency};
-use crate::env::alloc_fs::{AllocFs, FsError, NewFile, RootedPath};
-use crate::env::backoff::Backoff;
-use crate::model::Index;
-use crate::model::access::TaskCaller;
-use crate::model::identity::TokenRequest;
-use crate::model::vault::VaultAccess;
-use crate::rpc::api::{Body, Query, Read};
+use tumen_drivers::TaskDirs;
+use tumen_env::alloc_fs::{AllocFs, FsError, NewFile, RootedPath};
+use tumen_env::backoff::Backoff;
+use tumen_model::Index;
+use tumen_model::access::TaskCaller;
+use tumen_model::identity::TokenRequest;
+use tumen_model::vault::VaultAccess;
+use tumen_rpc::api::{Body, Query, Read};
+use tumen_template::{Data, Dependency};
 
 /// The pauses between attempts to log in.
 pub(super) const RETRY: (Duration, Duration) =

@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::Voter;
-use crate::model::{MemberStatus, Members};
+use tumen_model::{MemberStatus, Members};
 
 /// What a server without a cluster does next, given the known members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ pub(super) fn decide(own: Uuid, expect: u32, members: &Members) -> Decision {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Member, MemberRecord, ServerRole};
+    use tumen_model::{Member, MemberRecord, ServerRole};
 
     fn server(n: u8, expect: u32, cluster: Option<Uuid>, status: MemberStatus) -> Member {
         let addr = ([10, 0, 0, n], 4647).into();

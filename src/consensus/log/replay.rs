@@ -29,7 +29,7 @@ use super::{
     segment::{Segment, path_of, remove_temp_file, seq_of},
     state::{Location, LogState, SegmentReader},
 };
-use crate::env::{
+use tumen_env::{
     DiskFile,
     disk::{Disk, Open},
 };

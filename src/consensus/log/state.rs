@@ -19,7 +19,7 @@ use super::{
     LogConfig,
     format::Header,
 };
-use crate::env::DiskFile;
+use tumen_env::DiskFile;
 
 /// Where the record of an entry is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

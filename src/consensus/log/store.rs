@@ -26,7 +26,7 @@ use super::{
     state::SharedState,
     writer::{Request, SegmentFactory, Writer},
 };
-use crate::env::{Env, Task, spawn};
+use tumen_env::{Env, Task, spawn};
 
 /// The maximum number of requests that wait for the writer. When the queue is full, openraft's core
 /// waits.
@@ -37,13 +37,13 @@ const READ_BYTES_MAX: usize = 1 << 20;
 
 /// Storage and reader in one. Clones share the log.
 #[derive(Clone)]
-pub(in crate::consensus) struct LogStore {
+pub(crate) struct LogStore {
     state: SharedState,
     requests: mpsc::Sender<Request>,
 }
 
 /// Stops the writer.
-pub(in crate::consensus) struct WriterHandle {
+pub(crate) struct WriterHandle {
     requests: mpsc::Sender<Request>,
     task: Task<()>,
 }
@@ -57,7 +57,7 @@ impl WriterHandle {
     }
 
     /// Writes what is queued, stops the writer and closes the files.
-    pub(in crate::consensus) async fn close(self) -> io::Result<()> {
+    pub(crate) async fn close(self) -> io::Result<()> {
         let (done, completed) = oneshot::channel();
         let sent = self.requests.send(Request::Close { done }).await;
         let result = match sent {
@@ -75,7 +75,7 @@ fn closed() -> io::Error {
 
 impl LogStore {
     /// Opens the log in `dir`, which must exist, or creates one.
-    pub(in crate::consensus) async fn open(
+    pub(crate) async fn open(
         env: &Env,
         dir: &Path,
         server: ServerId,
@@ -110,34 +110,34 @@ impl LogStore {
     }
 
     /// `Some` once the log has failed, which is permanent.
-    pub(in crate::consensus) fn failure(&self) -> watch::Receiver<Option<Arc<io::Error>>> {
+    pub(crate) fn failure(&self) -> watch::Receiver<Option<Arc<io::Error>>> {
         self.state.failure()
     }
 
     /// Stops the log for good.
-    pub(in crate::consensus) fn fail(&self, cause: io::Error) {
+    pub(crate) fn fail(&self, cause: io::Error) {
         self.state.fail(cause);
     }
 
     /// The number of the batch that is being written now. It stays the same while the disk hangs.
-    pub(in crate::consensus) fn current_batch(&self) -> Option<u64> {
+    pub(crate) fn current_batch(&self) -> Option<u64> {
         self.state.lock().current_batch()
     }
 
     /// Bytes written to the log since it was opened.
-    pub(in crate::consensus) fn written_bytes(&self) -> u64 {
+    pub(crate) fn written_bytes(&self) -> u64 {
         self.state.lock().written_bytes
     }
 
     /// The last purged log id and the last log id.
-    pub(in crate::consensus) fn bounds(&self) -> (Option<LogId>, Option<LogId>) {
+    pub(crate) fn bounds(&self) -> (Option<LogId>, Option<LogId>) {
         let state = self.state.lock();
         (state.purged, state.last)
     }
 
     /// The index of the last entry that must be purged so that the rest occupies at most `bytes` on
     /// disk; `None` if all fit.
-    pub(in crate::consensus) fn last_beyond(&self, bytes: u64) -> Option<u64> {
+    pub(crate) fn last_beyond(&self, bytes: u64) -> Option<u64> {
         let (state, mut size) = (self.state.lock(), 0);
         let beyond = state.locations.iter().rposition(|location| {
             size += u64::from(location.len);

@@ -17,12 +17,10 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{super::types::*, *};
-use crate::{
-    consensus::{snapshot::SnapshotFiles, state_machine::StateMachine},
-    env::{Env, sim::SimWorld},
-    model::{Level, Timestamp},
-    state::{Change, Command, Store},
-};
+use crate::{snapshot::SnapshotFiles, state_machine::StateMachine};
+use tumen_env::{Env, sim::SimWorld};
+use tumen_model::{Level, Timestamp};
+use tumen_state::{Change, Command, Store};
 
 const DIR: &str = "/raft";
 

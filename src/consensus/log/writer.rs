@@ -23,8 +23,8 @@ use super::{
     segment::{Segment, path_of},
     state::{Location, SegmentReader, SharedState},
 };
-use crate::env::{Env, Task, spawn, timeout};
-use crate::model::failpoints::Failpoint;
+use tumen_env::{Env, Task, spawn, timeout};
+use tumen_model::failpoints::Failpoint;
 
 /// A batch that has reached one of these limits accepts no more requests.
 const BATCH_BYTES_MAX: usize = 8 << 20;

@@ -1,7 +1,7 @@
 //! New servers bootstrap exactly one cluster, even if links are cut and servers crash meanwhile.
 
 use super::*;
-use crate::model::{Member as GossipMember, MemberRecord, MemberStatus, Members, ServerRole};
+use tumen_model::{Member as GossipMember, MemberRecord, MemberStatus, Members, ServerRole};
 
 /// New servers, with simulated gossip between them.
 struct NewServers {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::consensus::{
+use crate::{
     messages::{PeerRequest, PeerResponse},
     network::RequestError,
 };

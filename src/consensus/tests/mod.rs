@@ -7,6 +7,7 @@ mod bootstrap;
 mod disk_failures;
 mod distance;
 mod failover;
+mod kill;
 mod recovery;
 mod single_server;
 mod three_servers;
@@ -17,16 +18,15 @@ use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::{
-    env::{
-        Task,
-        sim::{SimDisk, SimWorld},
-        spawn,
-    },
-    model::{EvalId, Timestamp},
-    rpc::{ClusterToken, ConnKind, Pool, Services, serve},
-    state::{Change, testing},
+use tumen_env::{
+    Task,
+    sim::{SimDisk, SimWorld},
+    spawn,
 };
+use tumen_model::testing;
+use tumen_model::{EvalId, Timestamp};
+use tumen_rpc::{ClusterToken, ConnKind, Pool, Services, serve};
+use tumen_state::Change;
 
 const SECOND: Duration = Duration::from_secs(1);
 const DIR: &str = "/raft";

@@ -44,7 +44,7 @@ async fn a_survivor_continues_alone_and_old_servers_are_excluded() {
     let found = survivor.snapshot();
     assert!((0..20).all(|n| has(&found, n)));
     // Every index that a client may have seen in the old cluster is lower than all in the new one.
-    let key = crate::state::Key::Eval(EvalId(testing::uuid(3)));
+    let key = tumen_state::Key::Eval(EvalId(testing::uuid(3)));
     assert!(found.index_of(&key) > state.index_of(&key) + 1_000);
     survivor.propose(command(20)).await.unwrap();
 

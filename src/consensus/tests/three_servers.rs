@@ -4,13 +4,11 @@ use sha2::{Digest, Sha256};
 
 use super::*;
 use crate::{
-    consensus::{
-        messages::{PeerRequest, PeerResponse},
-        network::RequestError,
-        types::{LogId, SnapshotMeta, StoredMembership},
-    },
-    state::State,
+    messages::{PeerRequest, PeerResponse},
+    network::RequestError,
+    types::{LogId, SnapshotMeta, StoredMembership},
 };
+use tumen_state::State;
 
 #[tokio::test(start_paused = true)]
 async fn three_servers_replicate_and_followers_name_the_leader() {

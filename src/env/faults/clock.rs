@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::FaultInjector;
-use crate::env::Clock;
+use crate::Clock;
 
 pub(super) struct FaultClock {
     inner: Arc<dyn Clock>,
@@ -38,7 +38,7 @@ impl Clock for FaultClock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::{Env, faults::Faults};
+    use crate::{Env, faults::Faults};
 
     #[tokio::test(start_paused = true)]
     async fn only_the_wall_clock_has_an_offset() {

@@ -141,7 +141,7 @@ fn socket_path(data_dir: &Path) -> io::Result<(File, PathBuf)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::faults::{DiskFault, Link};
+    use crate::faults::{DiskFault, Link};
 
     #[tokio::test]
     async fn a_valid_request_replaces_the_faults() {
@@ -157,7 +157,7 @@ mod tests {
         let listener = listen(&dir).unwrap();
         let (injector, stop) = (FaultInjector::default(), CancellationToken::new());
         let serving = serve(listener, injector.clone(), stop.clone());
-        let serving = crate::env::spawn("faults", stop.clone(), serving);
+        let serving = crate::spawn("faults", stop.clone(), serving);
         let mut faults = Faults {
             clock_ahead: 5,
             disk: DiskFault::Slow(Duration::from_millis(7)),

@@ -7,7 +7,7 @@ use std::thread;
 use tokio_util::sync::CancellationToken;
 
 use super::FaultInjector;
-use crate::env::real::reset_thread_priority;
+use crate::real::reset_thread_priority;
 
 /// The stack size of a thread that does nothing.
 const STACK_BYTES: usize = 64 << 10;

@@ -9,7 +9,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use rustix::io::Errno;
 
 use super::{DiskFault, FaultContext};
-use crate::env::disk::{Disk, DiskFile, DiskLock, DiskResult, Open};
+use crate::disk::{Disk, DiskFile, DiskLock, DiskResult, Open};
 
 /// Whether an operation needs free disk space.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -151,10 +151,10 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::env::Env;
-    use crate::env::alloc_fs::{FsError, RootedPath};
-    use crate::env::disk::{read_all, replace};
-    use crate::env::faults::{FaultInjector, Faults};
+    use crate::Env;
+    use crate::alloc_fs::{FsError, RootedPath};
+    use crate::disk::{read_all, replace};
+    use crate::faults::{FaultInjector, Faults};
 
     fn set_fault(injector: &FaultInjector, disk: DiskFault) {
         injector.set(Faults {

@@ -8,10 +8,8 @@ use futures_util::FutureExt;
 
 use super::FaultContext;
 use super::disk::Space::{self, Needed, NotNeeded};
-use crate::env::alloc_fs::{
-    FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry,
-};
-use crate::env::{AllocFs, Listener};
+use crate::alloc_fs::{FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry};
+use crate::{AllocFs, Listener};
 
 pub(super) struct FaultFiles {
     inner: Arc<dyn AllocFs>,

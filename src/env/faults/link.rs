@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::env::Entropy;
+use crate::Entropy;
 
 /// The first retransmission timeout of a stream; it doubles with every loss.
 const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
@@ -86,7 +86,7 @@ fn happens(probability: f64, entropy: &dyn Entropy) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use crate::Env;
 
     const MS: Duration = Duration::from_millis(1);
 

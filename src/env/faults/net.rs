@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::FaultContext;
 use super::stream::FaultStream;
-use crate::env::{Conn, Datagram, Listener, Net, timeout_at};
+use crate::{Conn, Datagram, Listener, Net, timeout_at};
 
 /// The maximum number of delayed datagrams; further ones are lost.
 const DELAYED_MAX: usize = 4096;
@@ -197,8 +197,8 @@ impl Datagram for FaultSocket {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::faults::{FaultInjector, Faults, Link};
-    use crate::env::sim::SimWorld;
+    use crate::faults::{FaultInjector, Faults, Link};
+    use crate::sim::SimWorld;
 
     const SECOND: Duration = Duration::from_secs(1);
 

@@ -8,7 +8,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 
 use super::FaultContext;
 use super::disk::Space::{Needed, NotNeeded};
-use crate::env::store::{Batch, Pair, Store, StoreError, Stores};
+use crate::store::{Batch, Pair, Store, StoreError, Stores};
 
 pub(super) struct FaultStores {
     inner: Arc<dyn Stores>,
@@ -63,8 +63,8 @@ impl Store for FaultStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
-    use crate::env::faults::{DiskFault, FaultInjector, Faults};
+    use crate::Env;
+    use crate::faults::{DiskFault, FaultInjector, Faults};
 
     #[tokio::test(start_paused = true)]
     async fn a_store_on_a_full_disk_can_be_read() {

@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
 use super::{FaultContext, Faults, Link};
-use crate::env::Conn;
+use crate::Conn;
 
 /// The maximum amount of delayed data, in bytes.
 const BUFFER_MAX: usize = 1 << 20;
@@ -175,8 +175,8 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
     use super::*;
-    use crate::env::Env;
-    use crate::env::faults::FaultInjector;
+    use crate::Env;
+    use crate::faults::FaultInjector;
 
     const SECOND: Duration = Duration::from_secs(1);
     const PEER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));

@@ -17,7 +17,7 @@ use rustix::{
 };
 use tokio::net::UnixListener;
 
-use crate::env::{
+use crate::{
     AllocFs, Listener,
     alloc_fs::{
         FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry, TreeEntryKind,
@@ -451,7 +451,7 @@ fn usage(dir: OwnedFd) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::alloc_fs::suite;
+    use crate::alloc_fs::suite;
 
     #[tokio::test]
     async fn the_real_file_system_fulfils_the_contract() {

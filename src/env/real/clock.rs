@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::time::Instant;
 
-use crate::env::Clock;
+use crate::Clock;
 
 #[derive(Debug, Clone, Copy)]
 pub struct RealClock;

@@ -6,7 +6,7 @@ use rsa::RsaPrivateKey;
 use rsa::pkcs8::EncodePrivateKey;
 use rsa::rand_core::OsRng;
 
-use crate::env::Entropy;
+use crate::Entropy;
 
 #[derive(Debug, Clone, Copy)]
 pub struct RealEntropy;

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use nvml_wrapper::Nvml;
 use nvml_wrapper::error::NvmlError;
 
-use crate::env::host::Gpu;
+use crate::host::Gpu;
 
 /// Loading the library takes long, and the GPUs of a machine do not change while it runs.
 static GPUS: LazyLock<Vec<Gpu>> = LazyLock::new(|| match read() {

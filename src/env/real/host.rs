@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use rustix::thread::CpuSet;
 
-use crate::env::host::{DiskUsage, Host, HostFacts, HostUsage};
-use crate::model::cores::{self, CoreSet};
+use crate::host::{DiskUsage, Host, HostFacts, HostUsage};
+use tumen_model::cores::{self, CoreSet};
 
 /// The machine that this process runs on.
 pub struct RealHost;
@@ -19,7 +19,7 @@ impl Host for RealHost {
     fn facts<'a>(&'a self, dir: &'a Path) -> BoxFuture<'a, HostFacts> {
         let dir = dir.to_owned();
         Box::pin(async move {
-            crate::env::blocking("host-facts", move || read_facts(&dir))
+            crate::blocking("host-facts", move || read_facts(&dir))
                 .await
                 .unwrap_or_default()
         })
@@ -28,7 +28,7 @@ impl Host for RealHost {
     fn usage<'a>(&'a self, dir: &'a Path) -> BoxFuture<'a, HostUsage> {
         let dir = dir.to_owned();
         Box::pin(async move {
-            crate::env::blocking("host-usage", move || read_usage(&dir))
+            crate::blocking("host-usage", move || read_usage(&dir))
                 .await
                 .unwrap_or_default()
         })
@@ -36,7 +36,7 @@ impl Host for RealHost {
 
     fn resolv_conf(&self) -> BoxFuture<'_, String> {
         Box::pin(async {
-            crate::env::blocking("resolv-conf", || text("/etc/resolv.conf"))
+            crate::blocking("resolv-conf", || text("/etc/resolv.conf"))
                 .await
                 .unwrap_or_default()
         })

@@ -9,7 +9,7 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
-use crate::env::{Conn, Datagram, Listener, Net};
+use crate::{Conn, Datagram, Listener, Net};
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealNet {

@@ -12,7 +12,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use crate::env::{
+use crate::{
     AllocFs, Clock, Conn, Listener,
     alloc_fs::{
         FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry, TreeEntryKind,
@@ -327,7 +327,7 @@ impl AllocFs for SimAllocFs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::{alloc_fs::suite, sim::SimClock};
+    use crate::{alloc_fs::suite, sim::SimClock};
 
     #[tokio::test(start_paused = true)]
     async fn the_simulated_file_system_fulfils_the_contract() {

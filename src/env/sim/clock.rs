@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::time::Instant;
 
-use crate::env::Clock;
+use crate::Clock;
 
 /// 2030-01-01T00:00:00Z.
 const START: i64 = 1_893_456_000_000_000_000;

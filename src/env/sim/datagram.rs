@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use super::net::{Machine, SimNetwork};
-use crate::env::Datagram;
+use crate::Datagram;
 
 /// The maximum number of unread datagrams; further ones are lost, as with a full socket buffer.
 const WAITING_MAX: usize = 1024;

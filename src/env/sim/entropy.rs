@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use rand::{RngCore, SeedableRng, rngs::StdRng};
 use sha2::{Digest, Sha256};
 
-use crate::env::Entropy;
+use crate::Entropy;
 
 /// A seeded random number generator.
 pub struct SimEntropy(Mutex<StdRng>);

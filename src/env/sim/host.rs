@@ -5,8 +5,8 @@ use std::path::Path;
 
 use futures_util::future::{BoxFuture, FutureExt, ready};
 
-use crate::env::host::{DiskUsage, Host, HostFacts, HostUsage};
-use crate::model::cores::CoreSet;
+use crate::host::{DiskUsage, Host, HostFacts, HostUsage};
+use tumen_model::cores::CoreSet;
 
 const GIB: u64 = 1 << 30;
 

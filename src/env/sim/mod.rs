@@ -31,8 +31,8 @@ pub use host::SimHost;
 pub use net::{SimNet, SimNetwork};
 pub use store::SimStore;
 
-use crate::env::{Clock, Entropy, Env, LogRing, Metrics, Runtime};
-use crate::model::Level;
+use crate::{Clock, Entropy, Env, LogRing, Metrics, Runtime};
+use tumen_model::Level;
 
 /// Simulated machines on one network.
 #[derive(Clone)]

@@ -20,7 +20,7 @@ use tokio::{sync::mpsc, time::sleep};
 use super::datagram::{Inbox, SimSocket};
 use super::pipe::{Pipe, SimStream};
 
-use crate::env::{Conn, Datagram, Entropy, Listener, Net, sim::SimEntropy};
+use crate::{Conn, Datagram, Entropy, Listener, Net, sim::SimEntropy};
 
 /// The maximum number of connections that wait to be accepted; further ones are refused.
 const BACKLOG: usize = 128;
@@ -375,7 +375,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::env::sim::SimWorld;
+    use crate::sim::SimWorld;
 
     const SERVER: &str = "10.0.0.1:4647";
     const SECOND: Duration = Duration::from_secs(1);

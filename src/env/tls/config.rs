@@ -30,7 +30,7 @@ use tokio_rustls::rustls::{
     RootCertStore, ServerConfig, SignatureScheme, SupportedProtocolVersion, WantsVerifier,
 };
 
-use crate::env::Clock;
+use crate::Clock;
 
 use super::authority::{self, Lifetime};
 use super::files::{self, FileError, PemFile};
@@ -482,7 +482,7 @@ mod tests {
     use tokio_rustls::rustls::{ClientConnection, NamedGroup, ServerConnection};
 
     use super::*;
-    use crate::env::tls::testing::TestAuthority;
+    use crate::tls::testing::TestAuthority;
 
     /// Also with clients that prefer another one.
     #[test]

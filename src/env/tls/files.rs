@@ -7,7 +7,7 @@ use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::env::Env;
+use crate::Env;
 
 /// Why a certificate or a key cannot be used.
 #[derive(Debug, thiserror::Error)]

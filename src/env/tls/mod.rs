@@ -10,8 +10,8 @@ mod config;
 mod explain;
 mod files;
 mod stream;
-#[cfg(test)]
-pub(crate) mod testing;
+#[doc(hidden)]
+pub mod testing;
 
 pub use authority::{
     Authority, CLOCK_SKEW, Issued, Lifetime, Names, Subject, SubjectPart, Successor,

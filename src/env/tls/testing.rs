@@ -1,5 +1,7 @@
 //! Certificates for tests.
 
+#![allow(clippy::unwrap_used, reason = "a test that panics fails")]
+
 use std::path::PathBuf;
 
 use jiff::Timestamp;
@@ -7,13 +9,13 @@ use jiff::Timestamp;
 use super::{Authority, Identity, Issued, Lifetime, Names, RootCertStore, SubjectPart};
 
 /// A certificate authority in a temporary directory.
-pub(crate) struct TestAuthority {
+pub struct TestAuthority {
     dir: tempfile::TempDir,
     authority: Authority,
 }
 
 impl TestAuthority {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let name = dir.path().display().to_string();
         let subject = vec![(SubjectPart::CommonName, name)];
@@ -24,7 +26,7 @@ impl TestAuthority {
     }
 
     /// The files of a new certificate for `name`, which is valid for so many days, and of its key.
-    pub(crate) fn files(&self, name: &str, days: u32) -> [PathBuf; 2] {
+    pub fn files(&self, name: &str, days: u32) -> [PathBuf; 2] {
         let names = Names {
             common: name.to_owned(),
             dns: vec![name.to_owned()],
@@ -35,13 +37,13 @@ impl TestAuthority {
     }
 
     /// A certificate for `name`.
-    pub(crate) fn identity(&self, name: &str) -> Identity {
+    pub fn identity(&self, name: &str) -> Identity {
         let [certificate, key] = self.files(name, 1);
         Identity::read(&certificate, &key).unwrap()
     }
 
     /// A certificate for several names, which is valid by simulated clocks, too.
-    pub(crate) fn identity_for(&self, names: &[&str]) -> Identity {
+    pub fn identity_for(&self, names: &[&str]) -> Identity {
         let names = Names {
             dns: names.iter().map(|name| (*name).to_owned()).collect(),
             ..Names::default()
@@ -52,11 +54,11 @@ impl TestAuthority {
     }
 
     /// The file of the authority's certificate.
-    pub(crate) fn file(&self) -> PathBuf {
+    pub fn file(&self) -> PathBuf {
         self.dir.path().join("ca.pem")
     }
 
-    pub(crate) fn roots(&self) -> RootCertStore {
+    pub fn roots(&self) -> RootCertStore {
         super::authorities(&[self.file()]).unwrap()
     }
 }

@@ -9,10 +9,8 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{records::tests::record, *};
-use crate::{
-    env::{sim::SimWorld, timeout},
-    model::MemberStatus,
-};
+use tumen_env::{sim::SimWorld, timeout};
+use tumen_model::MemberStatus;
 
 struct Node {
     name: String,

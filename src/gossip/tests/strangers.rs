@@ -4,7 +4,8 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::{env::Conn, model::ServerRole};
+use tumen_env::Conn;
+use tumen_model::ServerRole;
 
 /// Why `from` could not join `to`.
 async fn refused(from: &Node, to: &Node) -> String {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::{App, Gauges, read};
-use crate::model::node::NodeStatus;
-use crate::model::{EvalStatus, Evaluation, JobStatus, Timestamp};
-use crate::rpc::api::JobList;
-use crate::rpc::{AgentInfo, Body, Read};
+use tumen_model::node::NodeStatus;
+use tumen_model::{EvalStatus, Evaluation, JobStatus, Timestamp};
+use tumen_rpc::api::JobList;
+use tumen_rpc::{AgentInfo, Body, Read};
 
 impl Gauges {
     pub(super) async fn add_cluster(&mut self, app: &App, info: &AgentInfo) {

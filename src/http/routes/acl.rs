@@ -4,18 +4,18 @@ use axum::http::Method;
 use axum::response::Response;
 use uuid::Uuid;
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::acl as dto;
-use crate::http::dto::convert;
-use crate::http::error::HttpError;
-use crate::http::page::{Key, Listing};
-use crate::http::respond::{self, Meta};
-use crate::model::acl::{
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::page::{Key, Listing};
+use crate::respond::{self, Meta};
+use tumen_dto::acl as dto;
+use tumen_dto::convert;
+use tumen_model::acl::{
     AclObjects, AclPolicy, AclRead, AclRole, AclWrite, PolicyWorkload, RoleLink, TokenRequest,
 };
-use crate::model::identity::IntroductionRequest;
-use crate::model::{Namespace, Secret};
-use crate::rpc::{CallResponse, Op, Read};
+use tumen_model::identity::IntroductionRequest;
+use tumen_model::{Namespace, Secret};
+use tumen_rpc::{CallResponse, Op, Read};
 
 use super::{as_value, id_of, list, sign_in, uuid_of};
 

@@ -6,15 +6,15 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use serde_json::json;
 
-use crate::http::context::Ctx;
-use crate::http::dto::agent::*;
-use crate::http::dto::convert;
-use crate::http::error::HttpError;
-use crate::http::{regions, respond};
-use crate::model::Access;
-use crate::model::member::Member;
-use crate::model::trust::Order;
-use crate::rpc::{AgentError, AgentInfo, Health, KeyringOp};
+use crate::context::Ctx;
+use crate::error::HttpError;
+use crate::{regions, respond};
+use tumen_dto::agent::*;
+use tumen_dto::convert;
+use tumen_model::Access;
+use tumen_model::member::Member;
+use tumen_model::trust::Order;
+use tumen_rpc::{AgentError, AgentInfo, Health, KeyringOp};
 
 use super::{inspection, removal, workers};
 

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use axum::response::Response;
 use serde_json::Value;
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::alloc::{AllocStopResponse, Allocation as AllocJson};
-use crate::http::dto::convert;
-use crate::http::error::HttpError;
-use crate::http::fields::fields_of;
-use crate::http::page::{Key, Listing, Page};
-use crate::http::respond::Meta;
-use crate::model::operation::StopAlloc;
-use crate::model::why::Subject;
-use crate::model::{AllocId, Allocation};
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::fields::fields_of;
+use crate::page::{Key, Listing, Page};
+use crate::respond::Meta;
+use tumen_dto::alloc::{AllocStopResponse, Allocation as AllocJson};
+use tumen_dto::convert;
+use tumen_model::operation::StopAlloc;
+use tumen_model::why::Subject;
+use tumen_model::{AllocId, Allocation};
+use tumen_rpc::{CallResponse, Op, Read};
 
 use super::{as_value, client, has_prefix, id_of, uuid_of, why, write_json};
 
@@ -141,9 +141,9 @@ async fn stop(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
 
 /// Health check results by check id.
 pub(super) fn checks_by_id(
-    results: &[crate::rpc::node::CheckResult],
+    results: &[tumen_rpc::node::CheckResult],
     name: &str,
-) -> BTreeMap<String, crate::http::dto::client::CheckQueryResult> {
+) -> BTreeMap<String, tumen_dto::client::CheckQueryResult> {
     results
         .iter()
         .map(|result| (result.id.clone(), convert::check(result, name)))

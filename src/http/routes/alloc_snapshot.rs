@@ -13,14 +13,14 @@ use futures_util::{StreamExt, stream};
 use tar::EntryType;
 
 use super::client::find;
-use crate::env::alloc_fs::{TreeEntry, TreeEntryKind};
-use crate::env::archive::{dir_header, file_header};
-use crate::http::context::Ctx;
-use crate::http::error::HttpError;
-use crate::http::handle::StreamingResponse;
-use crate::http::respond;
-use crate::model::{AllocId, Capability};
-use crate::rpc::{NodeApi, NodeError, NodeRequest, NodeResponse};
+use crate::context::Ctx;
+use crate::error::HttpError;
+use crate::handle::StreamingResponse;
+use crate::respond;
+use tumen_env::alloc_fs::{TreeEntry, TreeEntryKind};
+use tumen_env::archive::{dir_header, file_header};
+use tumen_model::{AllocId, Capability};
+use tumen_rpc::{NodeApi, NodeError, NodeRequest, NodeResponse};
 
 /// How much of a file is requested at once.
 const PART_BYTES: u64 = 1 << 20;

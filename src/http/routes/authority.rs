@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body};
-use crate::http::dto::operator::TlsAuthority;
-use crate::http::error::HttpError;
-use crate::http::respond;
-use crate::model::member_name::{MemberName, RemovedAgents};
-use crate::model::operation::VariableWrite;
-use crate::model::trust::{AUTHORITIES, Order};
-use crate::model::{Access, Namespace};
-use crate::rpc::Read;
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::respond;
+use tumen_dto::operator::TlsAuthority;
+use tumen_model::member_name::{MemberName, RemovedAgents};
+use tumen_model::operation::VariableWrite;
+use tumen_model::trust::{AUTHORITIES, Order};
+use tumen_model::{Access, Namespace};
+use tumen_rpc::Read;
 
 use super::removal::{issued, order, write};
 

@@ -3,12 +3,12 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::convert;
-use crate::http::dto::operator::AutopilotConfiguration;
-use crate::http::error::HttpError;
-use crate::model::operation::SetConfig;
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use tumen_dto::convert;
+use tumen_dto::operator::AutopilotConfiguration;
+use tumen_model::operation::SetConfig;
+use tumen_rpc::{CallResponse, Op, Read};
 
 /// `/v1/operator/autopilot/…`
 pub(super) async fn autopilot(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {

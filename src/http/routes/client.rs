@@ -8,13 +8,13 @@ use std::sync::Arc;
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body};
-use crate::http::dto::client::*;
-use crate::http::dto::convert;
-use crate::http::error::HttpError;
-use crate::http::respond;
-use crate::model::{Access, AllocId, Allocation, Capability, NodeId, Purpose};
-use crate::rpc::{NodeApi, NodeRequest, NodeResponse, Query, QueryResponse, Read};
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::respond;
+use tumen_dto::client::*;
+use tumen_dto::convert;
+use tumen_model::{Access, AllocId, Allocation, Capability, NodeId, Purpose};
+use tumen_rpc::{NodeApi, NodeRequest, NodeResponse, Query, QueryResponse, Read};
 
 use super::{alloc, alloc_snapshot, exec, fs};
 
@@ -86,7 +86,7 @@ pub(super) async fn find(
     let parsed: AllocId = id.parse().map_err(|_| unknown())?;
     let purpose = Some(Purpose::Use(capability));
     let reply = read_stale_first(ctx, purpose, Read::Alloc(parsed), |a| {
-        matches!(a.body, crate::rpc::Body::Alloc(Some(_)))
+        matches!(a.body, tumen_rpc::Body::Alloc(Some(_)))
     })
     .await?;
     let alloc = body!(reply, Alloc).ok_or_else(unknown)?;
@@ -106,7 +106,7 @@ async fn client_of(
         return Ok(ctx.app.nodes.node(id, info.rpc_addr));
     }
     let reply = read_stale_first(ctx, purpose, Read::Node(id), |a| {
-        matches!(a.body, crate::rpc::Body::Node(Some(_)))
+        matches!(a.body, tumen_rpc::Body::Node(Some(_)))
     })
     .await?;
     match body!(reply, Node) {

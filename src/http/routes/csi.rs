@@ -3,12 +3,12 @@
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::http::context::Ctx;
-use crate::http::error::HttpError;
-use crate::http::page::Listing;
-use crate::http::respond::Meta;
-use crate::model::{Access, Capability};
-use crate::rpc::Read;
+use crate::context::Ctx;
+use crate::error::HttpError;
+use crate::page::Listing;
+use crate::respond::Meta;
+use tumen_model::{Access, Capability};
+use tumen_rpc::Read;
 
 const NOTHING: [(); 0] = [];
 

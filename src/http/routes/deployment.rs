@@ -2,16 +2,16 @@
 
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::convert;
-use crate::http::dto::deployment::*;
-use crate::http::error::HttpError;
-use crate::http::page::{Key, Listing};
-use crate::http::respond::Meta;
-use crate::model::multiregion::MultiregionWrite;
-use crate::model::operation::{PauseDeployment, PromoteDeployment, SetDeploymentHealth};
-use crate::model::{AllocId, DeploymentId};
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::page::{Key, Listing};
+use crate::respond::Meta;
+use tumen_dto::convert;
+use tumen_dto::deployment::*;
+use tumen_model::multiregion::MultiregionWrite;
+use tumen_model::operation::{PauseDeployment, PromoteDeployment, SetDeploymentHealth};
+use tumen_model::{AllocId, DeploymentId};
+use tumen_rpc::{CallResponse, Op, Read};
 
 use super::{as_value, has_prefix, uuid_of, write_json};
 

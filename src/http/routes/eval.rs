@@ -5,19 +5,19 @@ use std::collections::BTreeSet;
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::http::context::unexpected_reply;
-use crate::http::context::{Ctx, body};
-use crate::http::dto::convert;
-use crate::http::dto::eval::{EvalCountResponse, Evaluation as EvalJson};
-use crate::http::dto::eval::{EvalDeleteRequest, EvalDeleteResponse};
-use crate::http::error::HttpError;
-use crate::http::fields::fields_of;
-use crate::http::page::{Key, Listing, Page};
-use crate::http::respond::Meta;
-use crate::model::filter::Filter;
-use crate::model::why::Subject;
-use crate::model::{EvalId, Evaluation};
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::unexpected_reply;
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::fields::fields_of;
+use crate::page::{Key, Listing, Page};
+use crate::respond::Meta;
+use tumen_dto::convert;
+use tumen_dto::eval::{EvalCountResponse, Evaluation as EvalJson};
+use tumen_dto::eval::{EvalDeleteRequest, EvalDeleteResponse};
+use tumen_model::filter::Filter;
+use tumen_model::why::Subject;
+use tumen_model::{EvalId, Evaluation};
+use tumen_rpc::{CallResponse, Op, Read};
 
 use super::{as_value, has_prefix, uuid_of, why, write_json};
 

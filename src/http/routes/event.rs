@@ -10,14 +10,14 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::pool;
-use crate::http::context::Ctx;
-use crate::http::dto::{convert, job};
-use crate::http::error::HttpError;
-use crate::http::handle::StreamingResponse;
-use crate::http::respond;
-use crate::model::event::{Event, EventFilter, EventObject, Topic};
-use crate::rpc::Read;
-use crate::rpc::api::{Api, ApiError, Body as ApiBody, Query};
+use crate::context::Ctx;
+use crate::error::HttpError;
+use crate::handle::StreamingResponse;
+use crate::respond;
+use tumen_dto::{convert, job};
+use tumen_model::event::{Event, EventFilter, EventObject, Topic};
+use tumen_rpc::Read;
+use tumen_rpc::api::{Api, ApiError, Body as ApiBody, Query};
 
 /// How often an idle stream has a sign of life.
 const HEARTBEAT: Duration = Duration::from_secs(30);

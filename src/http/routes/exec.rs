@@ -14,14 +14,14 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Message, Role, WebSocketConfig};
 use tokio_util::sync::CancellationToken;
 
-use crate::http::context::Ctx;
-use crate::http::dto::client::{self as dto, ExecData, ExecResult};
-use crate::http::error::HttpError;
-use crate::http::respond;
-use crate::http::screen;
-use crate::model::{Allocation, Capability, JobKey, Purpose, Task};
-use crate::rpc::Read;
-use crate::rpc::node::{ExecInput, ExecOpen, ExecOutput, ExecStream};
+use crate::context::Ctx;
+use crate::error::HttpError;
+use crate::respond;
+use crate::screen;
+use tumen_dto::client::{self as dto, ExecData, ExecResult};
+use tumen_model::{Allocation, Capability, JobKey, Purpose, Task};
+use tumen_rpc::Read;
+use tumen_rpc::node::{ExecInput, ExecOpen, ExecOutput, ExecStream};
 
 use super::client::find;
 use super::id_of;

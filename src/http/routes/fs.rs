@@ -11,15 +11,15 @@ use axum::response::Response;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
 
-use crate::http::context::Ctx;
-use crate::http::dto::convert;
-use crate::http::error::HttpError;
-use crate::http::handle::StreamingResponse;
-use crate::http::respond;
-use crate::model::text::parse_bool;
-use crate::model::{AllocId, Allocation, Capability, Purpose};
-use crate::rpc::node::{FileInfo, FrameStream, StreamOpen, StreamOrigin};
-use crate::rpc::{NodeApi, NodeRequest, NodeResponse, Read};
+use crate::context::Ctx;
+use crate::error::HttpError;
+use crate::handle::StreamingResponse;
+use crate::respond;
+use tumen_dto::convert;
+use tumen_model::text::parse_bool;
+use tumen_model::{AllocId, Allocation, Capability, Purpose};
+use tumen_rpc::node::{FileInfo, FrameStream, StreamOpen, StreamOrigin};
+use tumen_rpc::{NodeApi, NodeRequest, NodeResponse, Read};
 
 use super::client::{find, unexpected};
 use super::id_of;

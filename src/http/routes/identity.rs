@@ -6,11 +6,11 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
-use crate::http::context::{Ctx, body};
-use crate::http::error::HttpError;
-use crate::http::respond::Meta;
-use crate::model::identity::{KeyAlgorithm, PublicKey};
-use crate::rpc::api::Read;
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::respond::Meta;
+use tumen_model::identity::{KeyAlgorithm, PublicKey};
+use tumen_rpc::api::Read;
 
 /// How long a copy of the keys may be used: a new key signs tokens as soon as it exists.
 const CACHE: HeaderValue = HeaderValue::from_static("max-age=60");

@@ -7,12 +7,12 @@ use axum::response::Response;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::monitor;
-use crate::http::context::Ctx;
-use crate::http::dto::agent::HostDataResponse;
-use crate::http::error::HttpError;
-use crate::http::{identity, respond};
-use crate::model::{NodeId, duration};
-use crate::rpc::{Inspection, InspectionOpen, LogFrames};
+use crate::context::Ctx;
+use crate::error::HttpError;
+use crate::{identity, respond};
+use tumen_dto::agent::HostDataResponse;
+use tumen_model::{NodeId, duration};
+use tumen_rpc::{Inspection, InspectionOpen, LogFrames};
 
 /// The longest CPU profile.
 const PROFILE_SECONDS_MAX: i64 = 600;

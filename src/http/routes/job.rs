@@ -5,17 +5,17 @@ use std::sync::Arc;
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body};
-use crate::http::dto::convert;
-use crate::http::dto::eval::Evaluation;
-use crate::http::dto::job::job as job_json;
-use crate::http::error::HttpError;
-use crate::http::fields::fields_of;
-use crate::http::page::{Key, Listing};
-use crate::http::respond::Meta;
-use crate::model::why::Subject;
-use crate::model::{Job, JobKey};
-use crate::rpc::Read;
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::fields::fields_of;
+use crate::page::{Key, Listing};
+use crate::respond::Meta;
+use tumen_dto::convert;
+use tumen_dto::eval::Evaluation;
+use tumen_dto::job::job as job_json;
+use tumen_model::why::Subject;
+use tumen_model::{Job, JobKey};
+use tumen_rpc::Read;
 
 use super::{
     as_value, exec, id_of, job_write, jobspec, launch, list, scaling, service, versions, why,

@@ -9,13 +9,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::as_value;
-use crate::http::context::{Ctx, body};
-use crate::http::dto::job::job as job_json;
-use crate::http::error::HttpError;
-use crate::http::page::{Key, Listing};
-use crate::http::respond::Meta;
-use crate::model::{Allocation, Capability, Deployment, Job, JobKey, Purpose};
-use crate::rpc::Read;
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::page::{Key, Listing};
+use crate::respond::Meta;
+use tumen_dto::job::job as job_json;
+use tumen_model::{Allocation, Capability, Deployment, Job, JobKey, Purpose};
+use tumen_rpc::Read;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

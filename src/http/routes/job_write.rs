@@ -2,21 +2,21 @@
 
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::client::IndexOnly;
-use crate::http::dto::convert;
-use crate::http::dto::jobs::*;
-use crate::http::error::HttpError;
-use crate::http::regions;
-use crate::http::respond::Meta;
-use crate::model::draft::JobDraft;
-use crate::model::job::{JobSpec, JobSubmission as Submission};
-use crate::model::multiregion::MultiregionWrite;
-use crate::model::operation::{
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::regions;
+use crate::respond::Meta;
+use tumen_admission::draft::JobDraft;
+use tumen_dto::client::IndexOnly;
+use tumen_dto::convert;
+use tumen_dto::jobs::*;
+use tumen_model::job::{JobSpec, JobSubmission as Submission};
+use tumen_model::multiregion::MultiregionWrite;
+use tumen_model::operation::{
     DeregisterJob, EvaluateJob, PlanJob, RegisterJob, RevertJob, SetJobStability,
 };
-use crate::model::{Capability, JobKey, Purpose};
-use crate::rpc::{CallResponse, Op, Read};
+use tumen_model::{Capability, JobKey, Purpose};
+use tumen_rpc::{CallResponse, Op, Read};
 
 use super::jobspec;
 

@@ -2,16 +2,17 @@
 
 use axum::response::Response;
 
-use crate::http::context::Ctx;
-use crate::http::dto::convert;
-use crate::http::dto::jobs::{JobValidateRequest, JobValidateResponse, JobsParseRequest};
-use crate::http::error::HttpError;
-use crate::jobspec::{self, Diagnostic, NoHostAccess, Source, Variables, render};
-use crate::model::canonicalize::CanonicalDefaults;
-use crate::model::draft::JobDraft;
-use crate::model::job::JobSpec;
-use crate::model::{Access, Capability, Namespace, pool, validation_error};
-use crate::rpc::{Body, Query, Read};
+use crate::context::Ctx;
+use crate::error::HttpError;
+use tumen_admission::canonicalize::CanonicalDefaults;
+use tumen_admission::draft::JobDraft;
+use tumen_dto::convert;
+use tumen_dto::jobs::{JobValidateRequest, JobValidateResponse, JobsParseRequest};
+use tumen_jobspec as jobspec;
+use tumen_jobspec::{Diagnostic, NoHostAccess, Source, Variables, render};
+use tumen_model::job::JobSpec;
+use tumen_model::{Access, Capability, Namespace, pool, validation_error};
+use tumen_rpc::{Body, Query, Read};
 
 /// The names of the job file and its variables in error messages.
 const SOURCE_NAME: &str = "input.hcl";

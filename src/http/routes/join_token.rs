@@ -5,14 +5,14 @@ use std::time::Duration;
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body};
-use crate::http::dto::join_token::{JoinToken as TokenJson, JoinTokenRequest};
-use crate::http::error::HttpError;
-use crate::http::respond;
-use crate::model::join_token::{self, JoinToken, StoredToken};
-use crate::model::operation::{VariableWrite, WriteVariable};
-use crate::model::{Access, Namespace, Timestamp};
-use crate::rpc::{Op, Read};
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::respond;
+use tumen_dto::join_token::{JoinToken as TokenJson, JoinTokenRequest};
+use tumen_model::join_token::{self, JoinToken, StoredToken};
+use tumen_model::operation::{VariableWrite, WriteVariable};
+use tumen_model::{Access, Namespace, Timestamp};
+use tumen_rpc::{Op, Read};
 
 use super::removal::remove_joined;
 

@@ -3,15 +3,15 @@
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::convert;
-use crate::http::dto::variable::{KeyringRotateResponse, RootKeyMeta};
-use crate::http::error::HttpError;
-use crate::http::page::Key;
-use crate::http::respond::{self, Meta};
-use crate::model::Timestamp;
-use crate::model::operation::{RemoveRootKey, RotateRootKey};
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::page::Key;
+use crate::respond::{self, Meta};
+use tumen_dto::convert;
+use tumen_dto::variable::{KeyringRotateResponse, RootKeyMeta};
+use tumen_model::Timestamp;
+use tumen_model::operation::{RemoveRootKey, RotateRootKey};
+use tumen_rpc::{CallResponse, Op, Read};
 
 use super::uuid_of;
 

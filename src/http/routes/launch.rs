@@ -5,13 +5,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
-use crate::http::context::{Ctx, unexpected_reply};
-use crate::http::dto::jobs::{JobDispatchRequest, JobDispatchResponse, PeriodicForceResponse};
-use crate::http::error::HttpError;
-use crate::http::respond::Meta;
-use crate::model::JobKey;
-use crate::model::operation::DispatchJob;
-use crate::rpc::{CallResponse, Op};
+use crate::context::{Ctx, unexpected_reply};
+use crate::error::HttpError;
+use crate::respond::Meta;
+use tumen_dto::jobs::{JobDispatchRequest, JobDispatchResponse, PeriodicForceResponse};
+use tumen_model::JobKey;
+use tumen_model::operation::DispatchJob;
+use tumen_rpc::{CallResponse, Op};
 
 use super::job_write::{check_job_id, priority};
 

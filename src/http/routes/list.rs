@@ -5,11 +5,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::as_value;
-use crate::http::context::Ctx;
-use crate::http::error::HttpError;
-use crate::http::fields::fields_of;
-use crate::http::page::{Key, Listing};
-use crate::http::respond::Meta;
+use crate::context::Ctx;
+use crate::error::HttpError;
+use crate::fields::fields_of;
+use crate::page::{Key, Listing};
+use crate::respond::Meta;
 
 /// Responds with `items`, or with a page of them in the order of their keys. The filter applies to
 /// their JSON.

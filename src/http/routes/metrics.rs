@@ -3,13 +3,13 @@
 use axum::body::Body;
 use axum::response::Response;
 
-use crate::env::metrics::{Key, Observed, Snapshot};
-use crate::env::prometheus;
-use crate::http::context::Ctx;
-use crate::http::dto::misc::{GaugeValue, MetricsSummary, SampledValue};
-use crate::http::error::HttpError;
-use crate::http::nomad_metrics;
-use crate::http::respond;
+use crate::context::Ctx;
+use crate::error::HttpError;
+use crate::nomad_metrics;
+use crate::respond;
+use tumen_dto::misc::{GaugeValue, MetricsSummary, SampledValue};
+use tumen_env::metrics::{Key, Observed, Snapshot};
+use tumen_env::prometheus;
 
 /// `/v1/metrics`
 pub(super) async fn metrics(ctx: &Ctx) -> Result<Response, HttpError> {
@@ -68,7 +68,7 @@ fn labels(key: &Key) -> impl Iterator<Item = (String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use tumen_env::Env;
 
     #[test]
     fn samples_have_their_mean() {

@@ -60,8 +60,8 @@ use uuid::Uuid;
 
 use super::context::Ctx;
 use super::error::HttpError;
-use super::params::decode;
 use super::{regions, respond};
+use tumen_dto::page::decode;
 pub(crate) use ui::protect as protect_page;
 
 /// Paths that redirect to themselves with a slash appended, as in Nomad.

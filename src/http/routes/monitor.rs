@@ -7,14 +7,14 @@ use axum::body::{Body, Bytes};
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
 
-use crate::env::timeout;
-use crate::http::context::{Ctx, body};
-use crate::http::dto::client::StreamFrame;
-use crate::http::error::HttpError;
-use crate::http::handle::StreamingResponse;
-use crate::http::{identity, respond};
-use crate::model::Access;
-use crate::rpc::{LogFrames, LogOpen, Read};
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::handle::StreamingResponse;
+use crate::{identity, respond};
+use tumen_dto::client::StreamFrame;
+use tumen_env::timeout;
+use tumen_model::Access;
+use tumen_rpc::{LogFrames, LogOpen, Read};
 
 const HEARTBEAT: Duration = Duration::from_secs(10);
 

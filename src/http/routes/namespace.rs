@@ -6,14 +6,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::misc::{Namespace, NamespaceCapabilities, NamespaceNodePoolConfiguration};
-use crate::http::error::HttpError;
-use crate::http::page::Key;
-use crate::http::respond::{self, Meta};
-use crate::model::Access;
-use crate::model::namespace::{self, NamespaceNodePools, NamespaceSpec, NamespaceWrite};
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::page::Key;
+use crate::respond::{self, Meta};
+use tumen_dto::misc::{Namespace, NamespaceCapabilities, NamespaceNodePoolConfiguration};
+use tumen_model::Access;
+use tumen_model::namespace::{self, NamespaceNodePools, NamespaceSpec, NamespaceWrite};
+use tumen_rpc::{CallResponse, Op, Read};
 
 fn to_dto(spec: NamespaceSpec) -> Namespace {
     let capabilities = spec.capabilities.map(|found| NamespaceCapabilities {

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::convert::{self, NodeExtras};
-use crate::http::dto::node::*;
-use crate::http::error::HttpError;
-use crate::http::page::{Key, Listing};
-use crate::http::respond::Meta;
-use crate::model::node::{DrainLimit, DrainSpec};
-use crate::model::operation::{DrainNode, SetNodeEligibility};
-use crate::model::why::Subject;
-use crate::model::{Eligibility, NodeId};
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::page::{Key, Listing};
+use crate::respond::Meta;
+use tumen_dto::convert::{self, NodeExtras};
+use tumen_dto::node::*;
+use tumen_model::node::{DrainLimit, DrainSpec};
+use tumen_model::operation::{DrainNode, SetNodeEligibility};
+use tumen_model::why::Subject;
+use tumen_model::{Eligibility, NodeId};
+use tumen_rpc::{CallResponse, Op, Read};
 
 use super::{as_value, has_prefix, removal, uuid_of, why, write_json};
 
@@ -27,7 +27,7 @@ pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
 /// Lists the nodes for which `wanted` is true.
 pub(super) async fn filtered(
     ctx: &Ctx,
-    wanted: impl Fn(&crate::model::Node) -> bool,
+    wanted: impl Fn(&tumen_model::Node) -> bool,
 ) -> Result<Response, HttpError> {
     let listing = Listing::of(&ctx.params)?;
     let extras = NodeExtras {

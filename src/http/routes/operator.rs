@@ -6,19 +6,19 @@ use std::net::SocketAddr;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::convert;
-use crate::http::dto::operator::*;
-use crate::http::error::HttpError;
-use crate::http::params::decode;
-use crate::http::regions::other_servers;
-use crate::http::respond;
-use crate::http::respond::Meta;
-use crate::model::Access;
-use crate::model::operation::SetConfig;
-use crate::model::view::{Algorithm, Preemption, SchedulerConfig};
-use crate::rpc::api::RaftView;
-use crate::rpc::{CallResponse, Op, Query, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::regions::other_servers;
+use crate::respond;
+use crate::respond::Meta;
+use tumen_dto::convert;
+use tumen_dto::operator::*;
+use tumen_dto::page::decode;
+use tumen_model::Access;
+use tumen_model::operation::SetConfig;
+use tumen_model::view::{Algorithm, Preemption, SchedulerConfig};
+use tumen_rpc::api::RaftView;
+use tumen_rpc::{CallResponse, Op, Query, Read};
 
 use super::{authority, autopilot, join_token, keyring, raft, removal, secure};
 

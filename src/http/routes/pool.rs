@@ -9,13 +9,13 @@ use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
 use super::{job, node};
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::node::NodePool;
-use crate::http::error::HttpError;
-use crate::http::page::Key;
-use crate::http::respond::{self, Meta};
-use crate::model::pool;
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::page::Key;
+use crate::respond::{self, Meta};
+use tumen_dto::node::NodePool;
+use tumen_model::pool;
+use tumen_rpc::{CallResponse, Op, Read};
 
 pub(super) fn to_dto(pool: &pool::NodePool) -> NodePool {
     NodePool {

@@ -7,14 +7,14 @@ use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
 use super::namespace::write;
-use crate::http::context::{Ctx, body};
-use crate::http::dto::quota::{QuotaLimit, QuotaResources, QuotaSpec, QuotaUsage};
-use crate::http::error::HttpError;
-use crate::http::page::Key;
-use crate::http::respond::Meta;
-use crate::model::namespace::NamespaceWrite;
-use crate::model::quota::{self, Quota, QuotaAmounts};
-use crate::rpc::Read;
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::page::Key;
+use crate::respond::Meta;
+use tumen_dto::quota::{QuotaLimit, QuotaResources, QuotaSpec, QuotaUsage};
+use tumen_model::namespace::NamespaceWrite;
+use tumen_model::quota::{self, Quota, QuotaAmounts};
+use tumen_rpc::Read;
 
 /// The limit of a quota, or with other `amounts` what is used of it.
 fn limit(quota: &Quota, amounts: QuotaAmounts) -> QuotaLimit {

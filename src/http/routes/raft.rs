@@ -4,12 +4,12 @@ use axum::http::Method;
 use axum::response::Response;
 use uuid::Uuid;
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::convert;
-use crate::http::dto::operator::*;
-use crate::http::error::HttpError;
-use crate::http::respond;
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::respond;
+use tumen_dto::convert;
+use tumen_dto::operator::*;
+use tumen_rpc::{CallResponse, Op, Read};
 
 /// `/v1/operator/raft/…`
 pub(super) async fn raft(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
@@ -76,7 +76,7 @@ async fn transfer_leadership(ctx: &Ctx) -> Result<Response, HttpError> {
     };
     match ctx.call(Op::TransferLeadership(to)).await? {
         CallResponse::Transferred { from, to } => {
-            let side = |server: &crate::rpc::api::RaftServer| LeadershipSide {
+            let side = |server: &tumen_rpc::api::RaftServer| LeadershipSide {
                 id: server.id.to_string(),
                 address: server.addr.to_string(),
             };

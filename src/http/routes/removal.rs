@@ -3,15 +3,15 @@
 
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body};
-use crate::http::error::HttpError;
-use crate::http::respond;
-use crate::model::member_name::{MEMBER_ATTRIBUTE, REMOVED};
-use crate::model::operation::{RotateRootKey, VariableWrite, WriteVariable};
-use crate::model::trust::{CERTIFICATES, Order};
-use crate::model::variable::Items;
-use crate::model::{Access, Namespace, NodeId, Timestamp};
-use crate::rpc::{Op, Read};
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::respond;
+use tumen_model::member_name::{MEMBER_ATTRIBUTE, REMOVED};
+use tumen_model::operation::{RotateRootKey, VariableWrite, WriteVariable};
+use tumen_model::trust::{CERTIFICATES, Order};
+use tumen_model::variable::Items;
+use tumen_model::{Access, Namespace, NodeId, Timestamp};
+use tumen_rpc::{Op, Read};
 
 use super::{node, uuid_of};
 

@@ -2,18 +2,18 @@
 
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body};
-use crate::http::dto::convert;
-use crate::http::dto::job::group::{Scaling, scaling};
-use crate::http::dto::jobs::JobScaleRequest;
-use crate::http::error::HttpError;
-use crate::http::page::Key;
-use crate::http::respond::Meta;
-use crate::model::operation::{NoteScaling, ScaleJob};
-use crate::model::scaling::ScalingNote;
-use crate::model::value::plain_json;
-use crate::model::{Capability, Job, JobKey, Purpose};
-use crate::rpc::{Op, Read};
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::page::Key;
+use crate::respond::Meta;
+use tumen_dto::convert;
+use tumen_dto::job::group::{Scaling, scaling};
+use tumen_dto::jobs::JobScaleRequest;
+use tumen_model::operation::{NoteScaling, ScaleJob};
+use tumen_model::scaling::ScalingNote;
+use tumen_model::value::plain_json;
+use tumen_model::{Capability, Job, JobKey, Purpose};
+use tumen_rpc::{Op, Read};
 
 use super::job_write::register_response;
 use super::{id_of, list};

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body};
-use crate::http::dto::misc::{
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::respond::Meta;
+use tumen_dto::misc::{
     FuzzyMatch, FuzzySearchRequest, FuzzySearchResponse, SearchRequest, SearchResponse,
 };
-use crate::http::error::HttpError;
-use crate::http::respond::Meta;
-use crate::model::{ConfigValue, Job};
-use crate::rpc::Read;
-use crate::rpc::api::{Body, QueryResponse};
+use tumen_model::{ConfigValue, Job};
+use tumen_rpc::Read;
+use tumen_rpc::api::{Body, QueryResponse};
 
 use super::{node, scaling, volume};
 

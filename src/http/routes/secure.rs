@@ -3,18 +3,18 @@
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::http::context::{CALL_TIMEOUT, Ctx, body, unexpected_reply};
-use crate::http::dto::acl::OPEN_POLICY;
-use crate::http::dto::operator::{AgentTls, FirstSteps, FirstToken};
-use crate::http::error::HttpError;
-use crate::http::respond;
-use crate::model::acl::{ANONYMOUS, AclObjects, AclPolicy, AclRead, AclWrite};
-use crate::model::member_name::WITHOUT_CERTIFICATE;
-use crate::model::operation::{VariableWrite, WriteVariable};
-use crate::model::trust::FIRST_SERVER;
-use crate::model::variable::Items;
-use crate::model::{Access, Caller, MemberStatus, Namespace, RequestId, Secret};
-use crate::rpc::{Call, CallResponse, MemberTls, Op, Query, Read};
+use crate::context::{CALL_TIMEOUT, Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::respond;
+use tumen_dto::acl::OPEN_POLICY;
+use tumen_dto::operator::{AgentTls, FirstSteps, FirstToken};
+use tumen_model::acl::{ANONYMOUS, AclObjects, AclPolicy, AclRead, AclWrite};
+use tumen_model::member_name::WITHOUT_CERTIFICATE;
+use tumen_model::operation::{VariableWrite, WriteVariable};
+use tumen_model::trust::FIRST_SERVER;
+use tumen_model::variable::Items;
+use tumen_model::{Access, Caller, MemberStatus, Namespace, RequestId, Secret};
+use tumen_rpc::{Call, CallResponse, MemberTls, Op, Query, Read};
 
 use super::removal::refuse_certificates;
 use super::uuid_of;

@@ -6,14 +6,14 @@ use axum::http::Method;
 use axum::response::Response;
 use sha2::{Digest, Sha256};
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::convert;
-use crate::http::dto::service::*;
-use crate::http::error::HttpError;
-use crate::http::page::{Key, Listing};
-use crate::http::respond::{self, Meta};
-use crate::model::operation::DeleteService;
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::page::{Key, Listing};
+use crate::respond::{self, Meta};
+use tumen_dto::convert;
+use tumen_dto::service::*;
+use tumen_model::operation::DeleteService;
+use tumen_rpc::{CallResponse, Op, Read};
 
 use super::{as_value, id_of};
 
@@ -53,7 +53,7 @@ pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
 /// Responds with the instances that the query parameters select.
 pub(super) fn instances(
     ctx: &Ctx,
-    found: &[crate::model::ServiceRegistration],
+    found: &[tumen_model::ServiceRegistration],
     meta: Meta,
 ) -> Result<Response, HttpError> {
     let shown = found.iter().map(convert::service);

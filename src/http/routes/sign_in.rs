@@ -5,14 +5,14 @@ use axum::http::Method;
 use axum::response::Response;
 use uuid::Uuid;
 
-use crate::http::context::Ctx;
-use crate::http::dto::convert;
-use crate::http::dto::sign_in as dto;
-use crate::http::error::HttpError;
-use crate::http::page::Key;
-use crate::http::respond::Meta;
-use crate::model::acl::{AclObjects, AclRead, AclWrite};
-use crate::model::sign_in::{
+use crate::context::Ctx;
+use crate::error::HttpError;
+use crate::page::Key;
+use crate::respond::Meta;
+use tumen_dto::convert;
+use tumen_dto::sign_in as dto;
+use tumen_model::acl::{AclObjects, AclRead, AclWrite};
+use tumen_model::sign_in::{
     AuthMethodRequest, BindingRuleRequest, OidcAnswer, OidcRequest, SecretText, SignInObjects,
     SignInRead, SignInWrite,
 };

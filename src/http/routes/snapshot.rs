@@ -8,14 +8,14 @@ use axum::response::Response;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use crate::env::archive::{self, Archive};
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::error::HttpError;
-use crate::http::handle::StreamingResponse;
-use crate::http::respond::{self, Meta};
-use crate::model::Access;
-use crate::model::operation::SnapshotChunk;
-use crate::rpc::{CallResponse, Op, Query, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::handle::StreamingResponse;
+use crate::respond::{self, Meta};
+use tumen_env::archive::{self, Archive};
+use tumen_model::Access;
+use tumen_model::operation::SnapshotChunk;
+use tumen_rpc::{CallResponse, Op, Query, Read};
 
 /// The timeout for saving and restoring.
 const TIMEOUT: Duration = Duration::from_secs(300);

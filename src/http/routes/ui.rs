@@ -9,13 +9,13 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use maud::{DOCTYPE, html};
 
-use crate::http::context::Ctx;
-use crate::http::dto::page::{Page, PageRequest};
-use crate::http::error::HttpError;
-use crate::http::handle::StreamingResponse;
-use crate::http::identity;
-use crate::http::params::Params;
-use crate::http::respond;
+use crate::context::Ctx;
+use crate::error::HttpError;
+use crate::handle::StreamingResponse;
+use crate::identity;
+use crate::params::Params;
+use crate::respond;
+use tumen_dto::page::{Page, PageRequest};
 
 /// `/ui/…`
 pub(super) async fn page(ctx: &Ctx) -> Result<Response, HttpError> {

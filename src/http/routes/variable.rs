@@ -7,15 +7,15 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use uuid::Uuid;
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::convert;
-use crate::http::dto::variable::{Variable, VariableLock};
-use crate::http::error::HttpError;
-use crate::http::page::{Key, Listing};
-use crate::http::respond::{self, Meta};
-use crate::model::operation::{VariableWrite, WriteVariable};
-use crate::model::variable::{Items, LOCK_DELAY, LOCK_TTL};
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::page::{Key, Listing};
+use crate::respond::{self, Meta};
+use tumen_dto::convert;
+use tumen_dto::variable::{Variable, VariableLock};
+use tumen_model::operation::{VariableWrite, WriteVariable};
+use tumen_model::variable::{Items, LOCK_DELAY, LOCK_TTL};
+use tumen_rpc::{CallResponse, Op, Read};
 
 use super::{as_value, id_of};
 

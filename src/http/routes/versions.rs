@@ -5,16 +5,16 @@ use std::sync::Arc;
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::convert;
-use crate::http::dto::diff::JobDiff;
-use crate::http::dto::job::job as job_json;
-use crate::http::dto::jobs::{JobTagRequest, JobTagResponse, JobVersionsResponse};
-use crate::http::error::HttpError;
-use crate::http::respond::Meta;
-use crate::model::operation::SetVersionTag;
-use crate::model::{Capability, Job, JobKey, Purpose, diff};
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::respond::Meta;
+use tumen_dto::convert;
+use tumen_dto::diff::JobDiff;
+use tumen_dto::job::job as job_json;
+use tumen_dto::jobs::{JobTagRequest, JobTagResponse, JobVersionsResponse};
+use tumen_model::operation::SetVersionTag;
+use tumen_model::{Capability, Job, JobKey, Purpose, diff};
+use tumen_rpc::{CallResponse, Op, Read};
 
 /// `GET /v1/job/<id>/versions`
 pub(super) async fn list(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {

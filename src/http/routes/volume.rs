@@ -11,17 +11,15 @@ use uuid::Uuid;
 
 use super::client::unexpected;
 use super::{csi, volume_claim};
-use crate::http::context::{Ctx, body};
-use crate::http::dto::client::IndexOnly;
-use crate::http::dto::volume::{
-    HostVolume, HostVolumeRequest, HostVolumeResponse, VolumeCapability,
-};
-use crate::http::error::HttpError;
-use crate::http::page::Key;
-use crate::http::respond::Meta;
-use crate::model::volume::CreatedVolume;
-use crate::model::{Capability, Namespace, Node, NodeId, NodeStatus, Purpose, Timestamp};
-use crate::rpc::{NodeRequest, NodeResponse, Query, Read};
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::page::Key;
+use crate::respond::Meta;
+use tumen_dto::client::IndexOnly;
+use tumen_dto::volume::{HostVolume, HostVolumeRequest, HostVolumeResponse, VolumeCapability};
+use tumen_model::volume::CreatedVolume;
+use tumen_model::{Capability, Namespace, Node, NodeId, NodeStatus, Purpose, Timestamp};
+use tumen_rpc::{NodeRequest, NodeResponse, Query, Read};
 
 /// How long a request waits until the node has registered its volumes again.
 const REGISTRATION_MAX: Duration = Duration::from_secs(10);

@@ -4,15 +4,15 @@ use axum::http::Method;
 use axum::response::Response;
 use uuid::Uuid;
 
-use crate::http::context::{Ctx, body, unexpected_reply};
-use crate::http::dto::volume::VolumeClaim;
-use crate::http::error::HttpError;
-use crate::http::page::Key;
-use crate::http::respond::{self, Meta};
-use crate::model::access::{Capability, Purpose};
-use crate::model::operation::DeleteVolumeClaim;
-use crate::model::volume;
-use crate::rpc::{CallResponse, Op, Read};
+use crate::context::{Ctx, body, unexpected_reply};
+use crate::error::HttpError;
+use crate::page::Key;
+use crate::respond::{self, Meta};
+use tumen_dto::volume::VolumeClaim;
+use tumen_model::access::{Capability, Purpose};
+use tumen_model::operation::DeleteVolumeClaim;
+use tumen_model::volume;
+use tumen_rpc::{CallResponse, Op, Read};
 
 fn to_dto(claim: volume::VolumeClaim) -> VolumeClaim {
     VolumeClaim {

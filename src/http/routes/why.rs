@@ -2,13 +2,13 @@
 
 use axum::response::Response;
 
-use crate::http::blocking;
-use crate::http::context::{Ctx, body};
-use crate::http::error::HttpError;
-use crate::http::explain;
-use crate::http::respond::Meta;
-use crate::model::why::Subject;
-use crate::rpc::Read;
+use crate::blocking;
+use crate::context::{Ctx, body};
+use crate::error::HttpError;
+use crate::respond::Meta;
+use tumen_dto::explain;
+use tumen_model::why::Subject;
+use tumen_rpc::Read;
 
 /// Responds with the explanation of `subject`; `missing` is the error text if it does not exist.
 pub(super) async fn explain(

@@ -4,11 +4,11 @@ use axum::response::Response;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use crate::http::context::Ctx;
-use crate::http::dto::Rfc3339Time;
-use crate::http::dto::agent::{SchedulerWorker, SchedulerWorkerConfig, SchedulerWorkers};
-use crate::http::error::HttpError;
-use crate::model::workers::{WorkerConfig, WorkerStatus};
+use crate::context::Ctx;
+use crate::error::HttpError;
+use tumen_dto::Rfc3339Time;
+use tumen_dto::agent::{SchedulerWorker, SchedulerWorkerConfig, SchedulerWorkers};
+use tumen_model::workers::{WorkerConfig, WorkerStatus};
 
 /// Nomad's scheduler for garbage collection. That cannot be turned off, there as here.
 const CORE: &str = "_core";

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{CallError, Function, Kind, Param, check_length, failed, integer, list, text};
-use crate::jobspec::types::sort_and_dedup;
-use crate::jobspec::value::Value;
+use crate::types::sort_and_dedup;
+use crate::value::Value;
 
 const LIST: Param = Param("list", Kind::List);
 const MAP: Param = Param("map", Kind::Object);
@@ -12,7 +12,7 @@ const MAP: Param = Param("map", Kind::Object);
 /// The maximum number of elements that `setproduct` returns.
 const ELEMENTS_MAX: usize = 100_000;
 
-type Run = fn(&[Value], &dyn crate::jobspec::HostAccess) -> Result<Value, CallError>;
+type Run = fn(&[Value], &dyn crate::HostAccess) -> Result<Value, CallError>;
 
 const fn fixed(name: &'static str, params: &'static [Param], run: Run) -> Function {
     Function {

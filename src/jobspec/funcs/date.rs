@@ -3,8 +3,8 @@
 use jiff::{SignedDuration, Timestamp, Zoned, fmt::temporal::DateTimeParser};
 
 use super::{CallError, Function, Kind, Param, failed, text};
-use crate::jobspec::value::Value;
-use crate::model::duration;
+use crate::value::Value;
+use tumen_model::duration;
 
 const TIMESTAMP: Param = Param("timestamp", Kind::String);
 

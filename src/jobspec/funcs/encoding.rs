@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
 use super::{CallError, Function, Kind, Param, failed, text};
-use crate::jobspec::value::Value;
+use crate::value::Value;
 
 const STR: Param = Param("str", Kind::String);
 

@@ -1,13 +1,13 @@
 //! Functions for paths and files.
 
 use super::{CallError, Function, Kind, Param, failed, text};
-use crate::jobspec::value::Value;
+use crate::value::Value;
 
 const PATH: Param = Param("path", Kind::String);
 
 const fn unary(
     name: &'static str,
-    run: fn(&[Value], &dyn crate::jobspec::HostAccess) -> Result<Value, CallError>,
+    run: fn(&[Value], &dyn crate::HostAccess) -> Result<Value, CallError>,
 ) -> Function {
     Function {
         name,

@@ -1,7 +1,7 @@
 //! The functions `format` and `formatlist`, with verbs such as `%-5s` or `%.2f`.
 
 use super::{CallError, Function, Kind, Param, check_length, failed, text};
-use crate::jobspec::value::{Number, Value};
+use crate::value::{Number, Value};
 
 const FORMAT: Param = Param("format", Kind::String);
 const ARGS: Param = Param("args", Kind::Any);

@@ -3,7 +3,7 @@
 use sha2::{Digest, Sha256, Sha512};
 
 use super::{Function, Kind, Param, failed, text};
-use crate::jobspec::value::Value;
+use crate::value::Value;
 
 const STR: Param = Param("str", Kind::String);
 

@@ -211,7 +211,7 @@ fn list(value: &Value) -> &[Value] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobspec::NoHostAccess;
+    use crate::NoHostAccess;
 
     #[test]
     fn functions_return_the_same_as_in_nomad() {
@@ -288,7 +288,7 @@ mod tests {
     }
 
     fn evaluate(text: &str) -> Result<Value, String> {
-        use crate::jobspec::{diag::Source, eval::Eval, scope::Scope};
+        use crate::{diag::Source, eval::Eval, scope::Scope};
         let source = Source::new("t", text);
         let expr = hcl_edit::parser::parse_expr(text).unwrap();
         let mut eval = Eval::new(&source, &NoHostAccess);

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::{CallError, Function, Kind, Param, failed, integer, text};
-use crate::jobspec::value::Value;
+use crate::value::Value;
 
 const PREFIX: Param = Param("prefix", Kind::String);
 

@@ -1,13 +1,13 @@
 //! Numeric functions.
 
 use super::{CallError, Function, Kind, Param, failed, integer, number, text};
-use crate::jobspec::value::{Number, Value};
+use crate::value::{Number, Value};
 
 const NUM: Param = Param("num", Kind::Number);
 
 const fn unary(
     name: &'static str,
-    run: fn(&[Value], &dyn crate::jobspec::HostAccess) -> Result<Value, CallError>,
+    run: fn(&[Value], &dyn crate::HostAccess) -> Result<Value, CallError>,
 ) -> Function {
     Function {
         name,

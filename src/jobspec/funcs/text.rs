@@ -1,15 +1,15 @@
 //! String functions.
 
 use super::{CallError, Function, Kind, Param, check_length, failed, integer, list, text};
-use crate::jobspec::value::Value;
-use crate::model::go_regex;
+use crate::value::Value;
+use tumen_model::go_regex;
 
 const STR: Param = Param("str", Kind::String);
 
 /// A function with one string parameter.
 const fn unary(
     name: &'static str,
-    run: fn(&[Value], &dyn crate::jobspec::HostAccess) -> Result<Value, CallError>,
+    run: fn(&[Value], &dyn crate::HostAccess) -> Result<Value, CallError>,
 ) -> Function {
     Function {
         name,

@@ -13,7 +13,7 @@ use saphyr_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
 
 use super::date::{self, rfc3339};
 use super::{CallError, Function, Kind, Param, TEXT_MAX, failed, text};
-use crate::jobspec::value::{Number, Value};
+use crate::value::{Number, Value};
 
 /// The maximum nesting depth of lists and maps, including those of aliases.
 const DEPTH_MAX: usize = 64;

@@ -11,7 +11,7 @@ use super::service::SERVICE;
 use super::task::{SECRET, TASK, VAULT};
 use super::{Object, Schema, block, default, field, objects};
 
-pub(in crate::jobspec) static JOB: Schema = Schema {
+pub(crate) static JOB: Schema = Schema {
     name: "job",
     label: Some("_label"),
     fields: &[

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{DesiredUpdates, DiffKind, FieldDiff, JobDiff, TaskDiff};
-use crate::model::SmallMap;
+use crate::SmallMap;
 
 const CREATE: &str = "forces create";
 const DESTROY: &str = "forces destroy";

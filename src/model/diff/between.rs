@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::tree::{self, Block};
 use super::{DiffKind, GroupDiff, JobDiff, TaskDiff, blocks};
-use crate::model::{Job, Task, TaskGroup};
+use crate::{Job, Task, TaskGroup};
 
 /// The changes from `old` to `new`; `None` is a job that does not exist.
 pub fn between(old: Option<&Job>, new: Option<&Job>) -> JobDiff {

@@ -3,28 +3,26 @@
 use std::time::Duration;
 
 use super::tree::Block;
-use crate::model::artifact::Artifact;
-use crate::model::constraint::{Affinity, Constraint, Spread};
-use crate::model::cores::NumaAffinity;
-use crate::model::device::DeviceRequest;
-use crate::model::identity::Identity;
-use crate::model::job::{
+use crate::artifact::Artifact;
+use crate::constraint::{Affinity, Constraint, Spread};
+use crate::cores::NumaAffinity;
+use crate::device::DeviceRequest;
+use crate::identity::Identity;
+use crate::job::{
     JobSpec, JobUi, Lifecycle, MigrateStrategy, ReschedulePolicy, RestartMode, RestartPolicy,
     UpdateStrategy,
 };
-use crate::model::multiregion::Multiregion;
-use crate::model::parameterized::Parameterized;
-use crate::model::periodic::Periodic;
-use crate::model::resources::{Network, PortRequest};
-use crate::model::scaling::ScalingPolicy;
-use crate::model::secret::Secret;
-use crate::model::service::{AddressMode, CheckRestart};
-use crate::model::template::{ChangeScript, Template};
-use crate::model::vault::VaultAccess;
-use crate::model::volume::{VolumeMount, VolumeRequest};
-use crate::model::{
-    Action, Check, CheckKind, ConfigValue, Job, Resources, Service, Task, TaskGroup,
-};
+use crate::multiregion::Multiregion;
+use crate::parameterized::Parameterized;
+use crate::periodic::Periodic;
+use crate::resources::{Network, PortRequest};
+use crate::scaling::ScalingPolicy;
+use crate::secret::Secret;
+use crate::service::{AddressMode, CheckRestart};
+use crate::template::{ChangeScript, Template};
+use crate::vault::VaultAccess;
+use crate::volume::{VolumeMount, VolumeRequest};
+use crate::{Action, Check, CheckKind, ConfigValue, Job, Resources, Service, Task, TaskGroup};
 
 /// The job without its groups.
 pub(super) fn job(job: &Job) -> Block {

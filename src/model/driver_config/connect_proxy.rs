@@ -4,8 +4,8 @@
 use std::str::FromStr;
 
 use super::fields::Fields;
-use crate::model::address::IpRange;
-use crate::model::connect::{ExposedPath, GATEWAY_KIND, PROXY_KIND};
+use crate::address::IpRange;
+use crate::connect::{ExposedPath, GATEWAY_KIND, PROXY_KIND};
 
 /// The proxy beside a service of the mesh.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::value::ConfigValue;
-use crate::model::{closest_match, duration};
+use crate::value::ConfigValue;
+use crate::{closest_match, duration};
 
 /// One map that is being read.
 pub(super) struct Fields<'a> {
@@ -61,7 +61,6 @@ impl<'a> Fields<'a> {
 
     fn take(&mut self, key: &'static str) -> Option<&'a ConfigValue> {
         self.known.push(key);
-        #[cfg(test)]
         super::option_names::record(&self.path, key);
         let found = self.entries.iter().find(|(k, _)| k == key);
         found

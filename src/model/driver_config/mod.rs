@@ -9,8 +9,8 @@ mod docker;
 mod exec;
 mod fields;
 mod mock;
-#[cfg(test)]
-pub(crate) mod option_names;
+#[doc(hidden)]
+pub mod option_names;
 mod podman;
 mod raw_exec;
 
@@ -138,7 +138,7 @@ mod tests {
 
     fn value(json: &str) -> ConfigValue {
         let mut from = serde_json::Deserializer::from_str(json);
-        crate::model::value::plain_json::deserialize(&mut from).unwrap()
+        crate::value::plain_json::deserialize(&mut from).unwrap()
     }
 
     fn docker(json: &str) -> DockerConfig {

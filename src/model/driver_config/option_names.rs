@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use super::{DriverConfig, decode};
-use crate::model::value::plain_json;
+use crate::value::plain_json;
 
 /// A value with every nested block.
 const BLOCKS: &str = r#"{
@@ -14,27 +14,32 @@ const BLOCKS: &str = r#"{
 }"#;
 
 thread_local! {
-    /// The options read on this thread, with their path.
-    static READ: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    /// The options read on this thread, with their path, while [`options`] asks for them.
+    static READ: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 
 /// Records that an option was read.
 pub(super) fn record(path: &str, key: &str) {
-    READ.with_borrow_mut(|read| read.push(format!("{path}{key}")));
+    READ.with_borrow_mut(|read| {
+        if let Some(read) = read {
+            read.push(format!("{path}{key}"));
+        }
+    });
 }
 
 /// The options of a driver, such as `auth.username`: those supported, and those refused with the
 /// reason.
-pub(crate) fn options(driver: &str) -> (Vec<String>, Vec<(String, String)>) {
+pub fn options(driver: &str) -> (Vec<String>, Vec<(String, String)>) {
     let errors = |json: &str| -> Vec<String> {
         let value = plain_json::deserialize(&mut serde_json::Deserializer::from_str(json));
-        let result: Result<DriverConfig, _> = decode(driver, &value.unwrap(), false);
+        let value = value.expect("the samples are JSON");
+        let result: Result<DriverConfig, _> = decode(driver, &value, false);
         result.err().unwrap_or_default()
     };
-    READ.take();
+    READ.set(Some(Vec::new()));
     errors(BLOCKS);
     let (mut supported, mut refused) = (Vec::new(), Vec::new());
-    for name in READ.take() {
+    for name in READ.take().unwrap_or_default() {
         let start = format!("Option \"{name}\" is refused: ");
         let errors = errors(&format!("{{\"{name}\": true}}"));
         match errors.iter().find_map(|error| error.strip_prefix(&start)) {

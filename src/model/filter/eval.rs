@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Each, Expr, FilterError, Test};
-use crate::model::text::parse_bool;
+use crate::text::parse_bool;
 
 /// What the fields of an expression refer to.
 pub(super) struct Scope<'a> {

@@ -13,12 +13,12 @@ use serde_json::Value;
 
 /// A parsed expression.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Filter(Expr);
+pub struct Filter(Expr);
 
 /// A syntax or field error; the text names the position.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct FilterError(pub String);
+pub struct FilterError(pub String);
 
 #[derive(Clone, Debug, PartialEq)]
 enum Expr {
@@ -64,12 +64,12 @@ impl PartialEq for Test {
 
 impl Filter {
     /// Parses an expression.
-    pub(crate) fn parse(text: &str) -> Result<Self, FilterError> {
+    pub fn parse(text: &str) -> Result<Self, FilterError> {
         parse::parse(text).map(Self)
     }
 
     /// Whether `object` matches. `fields` are the keys that may be missing from it.
-    pub(crate) fn matches(&self, object: &Value, fields: &[&str]) -> Result<bool, FilterError> {
+    pub fn matches(&self, object: &Value, fields: &[&str]) -> Result<bool, FilterError> {
         let scope = eval::Scope {
             object,
             fields,

@@ -1,7 +1,7 @@
 //! Parses filter expressions: a scanner and a recursive descent parser.
 
 use super::{Each, Expr, FilterError, Test};
-use crate::model::go_regex;
+use crate::go_regex;
 
 /// The maximum nesting depth, so that parsing cannot overflow the stack.
 const DEPTH_MAX: usize = 64;

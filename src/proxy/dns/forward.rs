@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::PORT;
-use crate::env::host::name_servers;
-use crate::env::{Env, timeout};
+use tumen_env::host::name_servers;
+use tumen_env::{Env, timeout};
 
 /// How long one name server may take. Programs give up after about five seconds.
 const ANSWER_MAX: Duration = Duration::from_secs(2);

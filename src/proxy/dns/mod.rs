@@ -25,10 +25,10 @@ use self::name::Subject;
 use self::response::Missing;
 use super::catalog::Catalog;
 use super::instances::{self, Filter, Origin};
-use crate::env::{Conn, Datagram, Env, Listener, TaskSet, timeout};
-use crate::model::connect::{MeshService, PROXY_SUFFIX, proxy_service};
-use crate::model::{MemberRecord, MemberStatus, Members, Namespace, ServiceRegistration};
-use crate::rpc::Gateway;
+use tumen_env::{Conn, Datagram, Env, Listener, TaskSet, timeout};
+use tumen_model::connect::{MeshService, PROXY_SUFFIX, proxy_service};
+use tumen_model::{MemberRecord, MemberStatus, Members, Namespace, ServiceRegistration};
+use tumen_rpc::Gateway;
 
 /// The port that programs ask.
 pub const PORT: u16 = 53;

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 
 use hickory_proto::rr::Name;
 
-use crate::model::Namespace;
-use crate::proxy::instances::Filter;
+use crate::instances::Filter;
+use tumen_model::Namespace;
 
 /// The domains that the cluster answers for. The names in both are the same.
 const ZONES: [&str; 2] = ["nomad", "consul"];

@@ -6,9 +6,9 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::model::service::ServiceHealth;
-use crate::model::{Member, MemberRecord, NodeId, ServiceRegistration};
-use crate::proxy::catalog::testing::{FakeServers, instance};
+use crate::catalog::testing::{FakeServers, instance};
+use tumen_model::service::ServiceHealth;
+use tumen_model::{Member, MemberRecord, NodeId, ServiceRegistration};
 
 /// A name server at 127.0.0.1:8600, and the cluster that it knows.
 struct World {
@@ -37,7 +37,7 @@ fn member(name: &str, status: MemberStatus) -> (uuid::Uuid, Member) {
         serf_addr: at,
         build: String::new(),
         revision: String::new(),
-        protocol: crate::model::Level::NEWEST.supported(),
+        protocol: tumen_model::Level::NEWEST.supported(),
         version: 0,
     };
     (record.id, Member { record, status })
@@ -49,7 +49,7 @@ impl World {
         let cluster = Arc::new(FakeServers::default());
         cluster.set(services);
         let tasks = TaskSet::new(CancellationToken::new());
-        let (gateways, opened) = crate::rpc::gateways();
+        let (gateways, opened) = tumen_rpc::gateways();
         let members = Members::from([
             member("Alpha", MemberStatus::Alive),
             member("beta", MemberStatus::Failed),

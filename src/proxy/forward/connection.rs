@@ -20,7 +20,7 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 
 use super::body::SharedBody;
-use crate::env::Conn;
+use tumen_env::Conn;
 
 /// How often the connection is polled in a row before other tasks get their turn.
 const ROUNDS_MAX: usize = 16;

@@ -7,7 +7,7 @@ use hyper::header::{
     TRANSFER_ENCODING, UPGRADE,
 };
 
-use crate::proxy::http_server::{Client, without_port};
+use crate::http_server::{Client, without_port};
 
 /// The headers that are for one connection only.
 static HOP_BY_HOP: [HeaderName; 7] = [

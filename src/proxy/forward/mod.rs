@@ -25,7 +25,7 @@ use super::balance::Balancer;
 use super::connector::{Connector, connect};
 use super::http_server::{Client, text};
 use super::routes::{Backend, Protocol};
-use crate::env::{Env, TaskSet};
+use tumen_env::{Env, TaskSet};
 
 /// How many instances are tried for one request.
 const ATTEMPTS_MAX: usize = 3;

@@ -17,9 +17,9 @@ use parking_lot::Mutex;
 use super::body::SharedBody;
 use super::connection::Connection;
 use super::{Connector, Failure};
-use crate::env::{Env, TaskSet};
-use crate::model::error_chain;
-use crate::proxy::routes::Protocol;
+use crate::routes::Protocol;
+use tumen_env::{Env, TaskSet};
+use tumen_model::error_chain;
 
 /// A connection is closed once it has been unused for a whole interval. Most servers keep it longer.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(15);

@@ -21,14 +21,14 @@ use uuid::Uuid;
 
 use super::certificates::Certificates;
 use super::challenge::{Answer, Challenge};
-use crate::env::fetch::{Fetch, Trust};
-use crate::env::{Env, timeout, tls};
-use crate::model::operation::{VariableWrite, WriteVariable};
-use crate::model::variable::Items;
-use crate::model::{Caller, Namespace, RequestId, error_chain};
-use crate::proxy::routes::Routes;
-use crate::proxy::routes::certificate;
-use crate::rpc::api::{Api, Body, Call, CallResponse, Op, Query, Read};
+use crate::routes::Routes;
+use crate::routes::certificate;
+use tumen_env::fetch::{Fetch, Trust};
+use tumen_env::{Env, timeout, tls};
+use tumen_model::operation::{VariableWrite, WriteVariable};
+use tumen_model::variable::Items;
+use tumen_model::{Caller, Namespace, RequestId, error_chain};
+use tumen_rpc::api::{Api, Body, Call, CallResponse, Op, Query, Read};
 
 /// The variable with the account, which is locked by the ingress that asks for certificates.
 const ACCOUNT: &str = "ingress/acme/account";

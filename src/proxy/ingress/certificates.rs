@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::changes::Changes;
-use crate::env::tls::{self, Identity, Lifetime, ServerConfig};
-use crate::env::{Clock, Env};
-use crate::model::{Index, Namespace, Variable, VariableMeta};
-use crate::proxy::routes::Routes;
-use crate::proxy::routes::certificate::{HostCertificate, PATH};
-use crate::rpc::api::{Api, ApiError, Body, Query, Read};
+use crate::routes::Routes;
+use crate::routes::certificate::{HostCertificate, PATH};
+use tumen_env::tls::{self, Identity, Lifetime, ServerConfig};
+use tumen_env::{Clock, Env};
+use tumen_model::{Index, Namespace, Variable, VariableMeta};
+use tumen_rpc::api::{Api, ApiError, Body, Query, Read};
 
 /// The host of the certificate for clients that name none, or one without a route.
 const DEFAULT: &str = "localhost";

@@ -14,11 +14,11 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
 use super::acme::{Acme, read_item};
-use crate::env::Env;
-use crate::env::fetch::{Fetch, Limits};
-use crate::env::tls::{self, Hello, Identity, Lifetime, ServerConfig};
-use crate::model::operation::VariableWrite;
-use crate::rpc::api::Api;
+use tumen_env::Env;
+use tumen_env::fetch::{Fetch, Limits};
+use tumen_env::tls::{self, Hello, Identity, Lifetime, ServerConfig};
+use tumen_model::operation::VariableWrite;
+use tumen_rpc::api::Api;
 
 /// Below it, each variable has the item `answer` for one challenge.
 const CHALLENGES: &str = "ingress/acme/challenges/";

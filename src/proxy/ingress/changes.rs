@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::env::Env;
-use crate::env::backoff::Backoff;
-use crate::rpc::api::{Api, Body, Query, Read};
+use tumen_env::Env;
+use tumen_env::backoff::Backoff;
+use tumen_rpc::api::{Api, Body, Query, Read};
 
 /// How long one read waits for a change.
 const READ_WAIT: Duration = Duration::from_secs(300);

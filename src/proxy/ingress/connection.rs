@@ -7,13 +7,13 @@ use std::time::Duration;
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 
 use super::{Ingress, challenge};
-use crate::env::tls::{self, Hello, ServerConfig};
-use crate::env::{Conn, timeout};
-use crate::model::traffic::{self, EntryPoint};
-use crate::proxy::connector::connect;
-use crate::proxy::http_server::Client;
-use crate::proxy::routes::Backend;
-use crate::proxy::routes::tcp::{TcpRoute, TlsMode};
+use crate::connector::connect;
+use crate::http_server::Client;
+use crate::routes::Backend;
+use crate::routes::tcp::{TcpRoute, TlsMode};
+use tumen_env::tls::{self, Hello, ServerConfig};
+use tumen_env::{Conn, timeout};
+use tumen_model::traffic::{self, EntryPoint};
 
 /// How long a client may take for each half of the TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);

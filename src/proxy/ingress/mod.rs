@@ -22,10 +22,10 @@ use super::balance::Balancer;
 use super::connector::Direct;
 use super::forward::Forwarder;
 use super::routes::{Problem, Routes};
-use crate::env::tls::{ClientConfig, ServerConfig};
-use crate::env::{Env, Listener, TaskSet};
-use crate::model::traffic::EntryPoint;
-use crate::rpc::api::{Api, Body as ApiBody, Read};
+use tumen_env::tls::{ClientConfig, ServerConfig};
+use tumen_env::{Env, Listener, TaskSet};
+use tumen_model::traffic::EntryPoint;
+use tumen_rpc::api::{Api, Body as ApiBody, Read};
 
 use acme::Acme;
 pub use acme::AcmeConfig;

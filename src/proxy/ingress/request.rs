@@ -9,10 +9,10 @@ use hyper::{Request, Response, StatusCode};
 
 use super::steps::Next;
 use super::{Ingress, challenge};
-use crate::env::Conn;
-use crate::model::traffic;
-use crate::proxy::http_server::{self, Client, host_of, text, without_port};
-use crate::proxy::routes::{Found, rule};
+use crate::http_server::{self, Client, host_of, text, without_port};
+use crate::routes::{Found, rule};
+use tumen_env::Conn;
+use tumen_model::traffic;
 
 impl Ingress {
     pub(super) async fn serve_http(self: &Arc<Self>, conn: Conn, client: Client) {

@@ -22,10 +22,10 @@ use tokio::time::Instant;
 use tower_http::compression::Compression;
 use tower_service::Service;
 
-use crate::env::Env;
-use crate::proxy::http_server::{Client, text, without_port};
-use crate::proxy::routes::Route;
-use crate::proxy::routes::middleware::{Hash, Headers, Middleware, RateLimit};
+use crate::http_server::{Client, text, without_port};
+use crate::routes::Route;
+use crate::routes::middleware::{Hash, Headers, Middleware, RateLimit};
+use tumen_env::Env;
 
 /// How many clients are counted for rate limits. When there are more, all begin anew.
 const BUCKETS_MAX: usize = 100_000;

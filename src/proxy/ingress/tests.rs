@@ -8,11 +8,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::env::sim::SimWorld;
-use crate::env::{Conn, timeout};
-use crate::model::ServiceRegistration;
-use crate::proxy::catalog::testing::{FakeServers, instance};
-use crate::proxy::http_server::IDLE_MAX;
+use crate::catalog::testing::{FakeServers, instance};
+use crate::http_server::IDLE_MAX;
+use tumen_env::sim::SimWorld;
+use tumen_env::{Conn, timeout};
+use tumen_model::ServiceRegistration;
 
 const HTTP: &str = "10.0.0.9:80";
 

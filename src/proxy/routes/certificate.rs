@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use crate::env::tls::Certificate;
+use tumen_env::tls::Certificate;
 
 /// The variables with certificates are below this path, each with the items `certificate` and `key`.
 pub const PATH: &str = "ingress/certificates/";

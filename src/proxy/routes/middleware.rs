@@ -11,8 +11,8 @@ use regex::Regex;
 use super::labels::Options;
 pub use super::password::Hash;
 use super::rule::compile as regex;
-use crate::model::address::IpRange;
-use crate::model::duration;
+use tumen_model::address::IpRange;
+use tumen_model::duration;
 
 /// One step for requests and responses.
 #[derive(Clone, Debug)]
@@ -241,7 +241,7 @@ fn headers(options: &mut Options) -> Result<Headers, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proxy::routes::labels::Labels;
+    use crate::routes::labels::Labels;
 
     fn parsed(options: &[&str]) -> Result<Middleware, String> {
         let tags = options

@@ -18,10 +18,10 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use crate::model::address::join_host_port;
-use crate::model::{Namespace, ServiceRegistration};
-use crate::proxy::balance::Targets;
-use crate::proxy::instances::works;
+use crate::balance::Targets;
+use crate::instances::works;
+use tumen_model::address::join_host_port;
+use tumen_model::{Namespace, ServiceRegistration};
 
 use labels::{Labels, Objects, Options};
 use middleware::Middleware;

@@ -3,9 +3,9 @@ use std::net::IpAddr;
 use hyper::HeaderMap;
 
 use super::*;
-use crate::model::service::ServiceHealth;
-use crate::model::traffic::EntryPoint;
-use crate::proxy::catalog::testing::instance;
+use crate::catalog::testing::instance;
+use tumen_model::service::ServiceHealth;
+use tumen_model::traffic::EntryPoint;
 
 /// An instance of `name` with these tags.
 fn tagged(name: &str, address: &str, tags: &[&str]) -> ServiceRegistration {

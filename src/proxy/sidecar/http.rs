@@ -9,11 +9,11 @@ use hyper::StatusCode;
 use hyper::header::CONTENT_TYPE;
 
 use super::{LOOPBACK, Proxy};
-use crate::env::{Conn, TaskSet, prometheus};
-use crate::model::connect::{MeshService, UpstreamSettings};
-use crate::model::glob;
-use crate::proxy::http_server::{self, Client, host_of, text, without_port};
-use crate::proxy::routes::{Backend, Protocol, Target};
+use crate::http_server::{self, Client, host_of, text, without_port};
+use crate::routes::{Backend, Protocol, Target};
+use tumen_env::{Conn, TaskSet, prometheus};
+use tumen_model::connect::{MeshService, UpstreamSettings};
+use tumen_model::glob;
 
 impl Proxy {
     /// Passes requests for the exposed paths of a port on to their servers.

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::http::backend;
-use crate::env::tls::{self, ClientConfig, Clients, Identity, Protocol, ServerConfig};
-use crate::model::connect::ProxySettings;
-use crate::proxy::routes::Backend;
+use crate::routes::Backend;
+use tumen_env::tls::{self, ClientConfig, Clients, Identity, Protocol, ServerConfig};
+use tumen_model::connect::ProxySettings;
 
 /// The file, and what it said last.
 pub(super) struct SettingsFile {

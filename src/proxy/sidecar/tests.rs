@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::env::sim::SimWorld;
-use crate::env::tls::{Authority, Lifetime, Names, signing_request};
-use crate::model::connect::{ExposedPath, ProxyIdentity, ProxySettings, UpstreamSettings};
+use tumen_env::sim::SimWorld;
+use tumen_env::tls::{Authority, Lifetime, Names, signing_request};
+use tumen_model::connect::{ExposedPath, ProxyIdentity, ProxySettings, UpstreamSettings};
 
 const LIMIT: Duration = Duration::from_secs(1);
 

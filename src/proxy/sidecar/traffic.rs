@@ -6,11 +6,11 @@ use std::{fs, io};
 
 use tokio_util::io::{InspectReader, InspectWriter};
 
-use crate::env::metrics::Snapshot;
-use crate::env::{Conn, Env, Metrics};
-use crate::model::connect::MeshService;
-pub(super) use crate::model::traffic::Direction;
-use crate::model::traffic::{PeerCounts, PeerTraffic};
+use tumen_env::metrics::Snapshot;
+use tumen_env::{Conn, Env, Metrics};
+use tumen_model::connect::MeshService;
+pub(super) use tumen_model::traffic::Direction;
+use tumen_model::traffic::{PeerCounts, PeerTraffic};
 
 const CONNECTIONS: &str = "tumen.connect.connections";
 pub(super) const FAILURES: &str = "tumen.connect.failures";

@@ -10,10 +10,10 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use super::settings::{Current, SettingsFile};
 use super::traffic::{self, Direction};
 use super::{CONNECT_MAX, Proxy, copy, service_of};
-use crate::env::{Conn, Env, timeout, tls};
-use crate::model::connect::MeshService;
-use crate::proxy::connector::{Connector, connect};
-use crate::proxy::routes::Protocol;
+use crate::connector::{Connector, connect};
+use crate::routes::Protocol;
+use tumen_env::{Conn, Env, timeout, tls};
+use tumen_model::connect::MeshService;
 
 /// Reaches the instances of one service, and no others.
 pub(super) struct Upstream {

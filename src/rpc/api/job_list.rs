@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::level::Since;
-use crate::model::{AllocClientStatus, ChildCounts, Index, Job};
+use tumen_model::level::Since;
+use tumen_model::{AllocClientStatus, ChildCounts, Index, Job};
 
 /// Jobs by namespace and id. Thousands of responses may share the same list.
 pub type JobList = Vec<ListedJob>;

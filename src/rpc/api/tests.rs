@@ -3,11 +3,11 @@
 use uuid::Uuid;
 
 use super::*;
-use crate::model::Level;
-use crate::model::job::{JobSpec, JobType};
-use crate::model::node::{DrainLimit, DrainSpec};
-use crate::model::view::Algorithm;
-use crate::model::{AllocClientStatus, Eligibility, SmallMap};
+use tumen_model::Level;
+use tumen_model::job::{JobSpec, JobType};
+use tumen_model::node::{DrainLimit, DrainSpec};
+use tumen_model::view::Algorithm;
+use tumen_model::{AllocClientStatus, Eligibility, SmallMap};
 
 fn uuid(n: u128) -> Uuid {
     Uuid::from_u128(n)

@@ -6,12 +6,12 @@ use std::time::Duration;
 use super::ExplainContext;
 use super::template;
 use super::text::{ago, count, list, quoted, sentence, span, step};
-use crate::model::why::{AllocWhy, EventWhy, Step, TaskWhy, Verdict, Why, WhyKind, logs_command};
-use crate::model::{
+use crate::reschedule::{When, failed_at, reschedule_time};
+use tumen_model::why::{AllocWhy, EventWhy, Step, TaskWhy, Verdict, Why, WhyKind, logs_command};
+use tumen_model::{
     AllocClientStatus, AllocDesiredStatus, Allocation, EvalStatus, NodeStatus, TaskEvent,
     TaskPhase, TaskState, Timestamp, duration,
 };
-use crate::scheduler::reschedule::{When, failed_at, reschedule_time};
 
 /// How many of a task's last events are shown.
 const EVENTS_MAX: usize = 4;

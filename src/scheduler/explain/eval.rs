@@ -2,9 +2,9 @@
 
 use super::text::{ago, count, list, namespace_flag, quoted, sentence, span, step};
 use super::{ExplainContext, job};
-use crate::model::text::shell_word;
-use crate::model::why::{GroupWhy, Verdict, Why, WhyKind};
-use crate::model::{EvalStatus, Evaluation};
+use tumen_model::text::shell_word;
+use tumen_model::why::{GroupWhy, Verdict, Why, WhyKind};
+use tumen_model::{EvalStatus, Evaluation};
 
 pub(super) fn why(ctx: ExplainContext<'_>, eval: &Evaluation) -> Why {
     let key = eval.job_key();
@@ -110,7 +110,7 @@ fn state(ctx: ExplainContext<'_>, eval: &Evaluation) -> (Verdict, String) {
 
 /// What its plan changed.
 fn changes(eval: &Evaluation) -> String {
-    let sum = |of: fn(&crate::model::diff::DesiredUpdates) -> u64| -> u64 {
+    let sum = |of: fn(&tumen_model::diff::DesiredUpdates) -> u64| -> u64 {
         eval.annotations.values().map(of).sum()
     };
     let changes = [

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use super::text::{ago, count, has, is, job_command, list, quoted, sentence, span, step};
 use super::{ExplainContext, alloc, launcher, placement, quota};
-use crate::model::why::{AllocWhy, GroupWhy, Step, Verdict, Why, WhyKind};
-use crate::model::{
+use crate::alloc_class::{batch_succeeded, is_old_terminal};
+use tumen_model::why::{AllocWhy, GroupWhy, Step, Verdict, Why, WhyKind};
+use tumen_model::{
     AllocClientStatus, AllocDesiredStatus, Allocation, Deployment, DeploymentGroup,
     DeploymentStatus, EvalStatus, EvalTrigger, Job, JobKey, TaskGroup,
 };
-use crate::scheduler::alloc_class::{batch_succeeded, is_old_terminal};
 
 /// How many allocations in trouble are explained.
 const ALLOCS_MAX: usize = 3;
@@ -361,7 +361,7 @@ fn troubled(ctx: ExplainContext<'_>, job: &Job) -> Vec<AllocWhy> {
         current && a.next.is_none() && open && (!a.is_client_terminal() || ended_badly)
     };
     let allocs = ctx.view.allocs_of_job(&job.key());
-    let mut explained: Vec<(AllocWhy, crate::model::Timestamp)> = allocs
+    let mut explained: Vec<(AllocWhy, tumen_model::Timestamp)> = allocs
         .iter()
         .filter(is_relevant)
         .map(|a| (alloc::explain(ctx, a), a.create_time))

@@ -2,8 +2,8 @@
 
 use super::ExplainContext;
 use super::text::{count, is, job_command, sentence, span, step};
-use crate::model::why::{Verdict, Why};
-use crate::model::{Job, Periodic};
+use tumen_model::why::{Verdict, Why};
+use tumen_model::{Job, Periodic};
 
 /// Adds what the job waits for, and how many of its children run.
 pub(super) fn explain(ctx: ExplainContext<'_>, job: &Job, why: &mut Why) {

@@ -20,15 +20,10 @@ pub use placement::placement;
 
 use std::sync::Arc;
 
-use crate::model::why::{Subject, Why};
-use crate::model::{ClusterView, EvalStatus, Evaluation, JobKey, Timestamp};
+use tumen_model::why::{Subject, Why};
+use tumen_model::{ClusterView, EvalStatus, Evaluation, JobKey, Timestamp};
 
-/// Access to evaluations, which the [`ClusterView`] does not have.
-pub trait EvalReader {
-    fn eval(&self, id: crate::model::EvalId) -> Option<Arc<Evaluation>>;
-    /// All evaluations of a job.
-    fn of_job(&self, key: &JobKey) -> Vec<Arc<Evaluation>>;
-}
+pub use tumen_model::view::EvalReader;
 
 /// The data that explanations are made from.
 #[derive(Clone, Copy)]

@@ -3,10 +3,10 @@
 use super::ExplainContext;
 use super::placement::{driver_problem, unready};
 use super::text::{ago, count, number, quoted, sentence, span, step};
-use crate::model::connect::PROXY_DRIVER;
-use crate::model::node::{DrainLimit, GossipTransport};
-use crate::model::why::{Rule, Step, Verdict, Why, WhyKind};
-use crate::model::{AllocClientStatus, Node, NodeStatus};
+use tumen_model::connect::PROXY_DRIVER;
+use tumen_model::node::{DrainLimit, GossipTransport};
+use tumen_model::why::{Rule, Step, Verdict, Why, WhyKind};
+use tumen_model::{AllocClientStatus, Node, NodeStatus};
 
 /// A node is full if a smaller share of a resource is free, in per cent.
 const FULL_BELOW: u64 = 5;

@@ -6,19 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::text::{job_command, number, quoted, step};
-use crate::model::resources::Amounts;
-use crate::model::why::{Holder, NearMiss, Placement, Removed, Rule, Step};
-use crate::model::{
-    Allocation, ClusterView, Constraint, Eligibility, Job, Node, NodeId, NodeStatus, TaskGroup,
-};
-use crate::scheduler::constraints::resolve;
-use crate::scheduler::feasibility::{
+use crate::constraints::resolve;
+use crate::feasibility::{
     Candidates, CheckFailure, Exclusion, FeasibilityChecks, FeasibleNodes, constraint_text,
     exclusions,
 };
-use crate::scheduler::ports::PortConflict;
-use crate::scheduler::proposed_nodes::ProposedNodes;
-use crate::scheduler::rank::{DistinctConflict, FitFailure, Ranker};
+use crate::ports::PortConflict;
+use crate::proposed_nodes::ProposedNodes;
+use crate::rank::{DistinctConflict, FitFailure, Ranker};
+use tumen_model::resources::Amounts;
+use tumen_model::why::{Holder, NearMiss, Placement, Removed, Rule, Step};
+use tumen_model::{
+    Allocation, ClusterView, Constraint, Eligibility, Job, Node, NodeId, NodeStatus, TaskGroup,
+};
 
 /// How many of the nearest nodes are shown.
 const NEAREST_MAX: usize = 3;

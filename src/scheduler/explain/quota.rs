@@ -2,9 +2,9 @@
 
 use super::ExplainContext;
 use super::text::{count, has, list, span, step};
-use crate::model::quota::QuotaHit;
-use crate::model::why::{GroupWhy, Step};
-use crate::model::{Evaluation, JobKey};
+use tumen_model::quota::QuotaHit;
+use tumen_model::why::{GroupWhy, Step};
+use tumen_model::{Evaluation, JobKey};
 
 /// The quota that a group's missing instances would exceed.
 pub(super) fn hit(ctx: ExplainContext<'_>, job: &JobKey, group: &str) -> Option<QuotaHit> {

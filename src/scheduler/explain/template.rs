@@ -1,8 +1,8 @@
 //! Explains which values the templates of a task wait for.
 
 use super::text::{list, namespace_flag, step};
-use crate::model::why::Step;
-use crate::model::{TaskEvent, TaskPhase, TaskState};
+use tumen_model::why::Step;
+use tumen_model::{TaskEvent, TaskPhase, TaskState};
 
 /// The missing values that a waiting task has reported last, as its client names them:
 /// `nomad.var.block(PATH@NAMESPACE.REGION)`.

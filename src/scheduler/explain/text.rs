@@ -1,8 +1,8 @@
 //! Helpers to format sentences.
 
-use crate::model::text::shell_word;
-use crate::model::why::Step;
-use crate::model::{JobKey, Namespace, Timestamp};
+use tumen_model::text::shell_word;
+use tumen_model::why::Step;
+use tumen_model::{JobKey, Namespace, Timestamp};
 
 /// `1 node`, `3 nodes`.
 pub(super) fn count(n: impl Into<u64>, noun: &str) -> String {

@@ -1,8 +1,8 @@
 //! The nodes of system jobs that have no room.
 
 use super::PlanBuilder;
-use crate::model::{AllocMetric, Deployment, NodeId};
-use crate::scheduler::changes::JobChanges;
+use crate::changes::JobChanges;
+use tumen_model::{AllocMetric, Deployment, NodeId};
 
 impl PlanBuilder<'_> {
     /// Counts a node of a system job that has no room.
@@ -19,7 +19,7 @@ impl PlanBuilder<'_> {
 
     /// Corrects what the reconciler of a system job expected: it did not know which nodes have room.
     /// A rollout is over when the others have the new version.
-    pub(in crate::scheduler) fn subtract_failures(&mut self, changes: &mut JobChanges) {
+    pub(crate) fn subtract_failures(&mut self, changes: &mut JobChanges) {
         for (name, group) in &mut changes.groups {
             let failed = self.failures.by_group.get(name).map_or(0, |f| f.count);
             let updates = self.failures.updates.get(name).copied().unwrap_or_default();

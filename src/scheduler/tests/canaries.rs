@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::updating::running;
 use super::world::*;
-use crate::model::deployment::description;
-use crate::model::*;
+use tumen_model::deployment::description;
+use tumen_model::*;
 
 #[test]
 fn canaries_wait_for_promotion_and_then_replace() {
@@ -50,7 +50,7 @@ fn a_promotion_counts_when_the_deployment_has_succeeded_first() {
     world.clients();
     let deployment = Arc::make_mut(world.deployments.last_mut().unwrap());
     deployment.groups.get_mut("app").unwrap().promoted = true;
-    deployment.status = crate::model::DeploymentStatus::Successful;
+    deployment.status = tumen_model::DeploymentStatus::Successful;
     let outcome = world.settle(&key, EvalTrigger::DeploymentWatcher);
     assert!(outcome.plan.deployment.is_none());
     world.clients();

@@ -2,9 +2,9 @@
 
 use super::updating::running;
 use super::world::*;
-use crate::model::job::{DiskData, JobSpec};
-use crate::model::node::DrainLimit;
-use crate::model::*;
+use tumen_model::job::{DiskData, JobSpec};
+use tumen_model::node::DrainLimit;
+use tumen_model::*;
 
 fn with_data(migrate: bool) -> JobSpec {
     let mut spec = service(1);

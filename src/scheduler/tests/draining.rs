@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::updating::running;
 use super::world::*;
-use crate::model::node::DrainLimit;
-use crate::model::*;
+use tumen_model::node::DrainLimit;
+use tumen_model::*;
 
 const AN_HOUR: DrainLimit = DrainLimit::After(Duration::from_secs(3600));
 

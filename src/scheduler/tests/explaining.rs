@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::world::*;
-use crate::model::node::{Drain, DrainLimit, DrainSpec, DriverInfo};
-use crate::model::why::{Rule, Subject, Verdict, Why};
-use crate::model::*;
-use crate::scheduler::explain::{EvalReader, ExplainContext, explain};
+use crate::explain::{EvalReader, ExplainContext, explain};
+use tumen_model::node::{Drain, DrainLimit, DrainSpec, DriverInfo};
+use tumen_model::why::{Rule, Subject, Verdict, Why};
+use tumen_model::*;
 
 /// A world and its evaluations.
 struct Explained {
@@ -48,7 +48,7 @@ impl Explained {
     }
 
     /// Registers a job and runs it.
-    fn run(&mut self, spec: crate::model::job::JobSpec) -> JobKey {
+    fn run(&mut self, spec: tumen_model::job::JobSpec) -> JobKey {
         let key = self.world.register(spec);
         self.settle(&key);
         self.world.clients();

@@ -1,12 +1,12 @@
 //! Which nodes the scheduler chooses, and the metrics of failed placements.
 
 use super::world::*;
-use crate::model::device::{DeviceRequest, NodeDevices};
-use crate::model::host_network::HostNetwork;
-use crate::model::job::JobSpec;
-use crate::model::volume::{HostVolume, VolumeRequest};
-use crate::model::*;
-use crate::scheduler::ScheduleResult;
+use crate::ScheduleResult;
+use tumen_model::device::{DeviceRequest, NodeDevices};
+use tumen_model::host_network::HostNetwork;
+use tumen_model::job::JobSpec;
+use tumen_model::volume::{HostVolume, VolumeRequest};
+use tumen_model::*;
 
 /// The metrics of failed placements as text.
 fn reasons(result: &ScheduleResult) -> String {

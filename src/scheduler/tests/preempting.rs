@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::world::*;
-use crate::model::job::JobSpec;
-use crate::model::view::Preemption;
-use crate::model::*;
+use tumen_model::job::JobSpec;
+use tumen_model::view::Preemption;
+use tumen_model::*;
 
 /// A job with this name, priority and memory.
 fn spec(of: JobSpec, id: &str, priority: u8, memory_mb: u32) -> JobSpec {
@@ -16,7 +16,7 @@ fn spec(of: JobSpec, id: &str, priority: u8, memory_mb: u32) -> JobSpec {
     spec
 }
 
-fn run(world: &mut World, spec: JobSpec) -> (JobKey, crate::scheduler::ScheduleResult) {
+fn run(world: &mut World, spec: JobSpec) -> (JobKey, crate::ScheduleResult) {
     let key = world.register(spec);
     let outcome = world.settle(&key, EvalTrigger::JobRegister);
     (key, outcome)

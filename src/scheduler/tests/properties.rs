@@ -4,8 +4,8 @@
 use proptest::prelude::*;
 
 use super::world::*;
-use crate::model::node::DrainLimit;
-use crate::model::*;
+use tumen_model::node::DrainLimit;
+use tumen_model::*;
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -1,8 +1,8 @@
 //! Tasks with processor cores of their own.
 
 use super::world::*;
-use crate::model::job::JobSpec;
-use crate::model::*;
+use tumen_model::job::JobSpec;
+use tumen_model::*;
 
 /// A job whose instances have `cores` cores each.
 fn spec(of: JobSpec, id: &str, priority: u8, cores: u32) -> JobSpec {

@@ -7,9 +7,9 @@ use proptest::prelude::*;
 
 use super::updating::running;
 use super::world::*;
-use crate::model::job::{JobSpec, UpdateStrategy};
-use crate::model::node::DrainLimit;
-use crate::model::*;
+use tumen_model::job::{JobSpec, UpdateStrategy};
+use tumen_model::node::DrainLimit;
+use tumen_model::*;
 
 fn sysbatch() -> JobSpec {
     let mut spec = system();

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::world::*;
-use crate::model::deployment::description;
-use crate::model::diff::DesiredUpdates;
-use crate::model::job::{Disconnect, JobSpec, ReconcileChoice};
-use crate::model::*;
-use crate::scheduler::ScheduleResult;
+use crate::ScheduleResult;
+use tumen_model::deployment::description;
+use tumen_model::diff::DesiredUpdates;
+use tumen_model::job::{Disconnect, JobSpec, ReconcileChoice};
+use tumen_model::*;
 
 /// A cluster on which the job `spec` runs and is healthy.
 pub(super) fn running(nodes: u128, spec: JobSpec) -> (World, JobKey) {

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::model::job::JobSpec;
-use crate::model::node::{Drain, DrainLimit, DrainSpec, NodeResources};
-use crate::model::plan::PlannedStop;
-use crate::model::resources::{Amounts, Network, PortRequest};
-use crate::model::view::SchedulerConfig;
-use crate::model::volume::VolumeClaim;
-use crate::model::*;
-use crate::scheduler::{Inputs, ScheduleResult, schedule};
-use crate::state::testing;
+use crate::{Inputs, ScheduleResult, schedule};
+use tumen_model::job::JobSpec;
+use tumen_model::node::{Drain, DrainLimit, DrainSpec, NodeResources};
+use tumen_model::plan::PlannedStop;
+use tumen_model::resources::{Amounts, Network, PortRequest};
+use tumen_model::testing;
+use tumen_model::view::SchedulerConfig;
+use tumen_model::volume::VolumeClaim;
+use tumen_model::*;
 
 pub(super) const SECOND: i64 = 1_000_000_000;
 
@@ -29,14 +29,14 @@ pub(super) struct World {
     pub(super) config: SchedulerConfig,
     pub(super) volume_claims: Vec<VolumeClaim>,
     /// The children of every job.
-    pub(super) children: crate::model::ChildCounts,
+    pub(super) children: tumen_model::ChildCounts,
 }
 
 impl ClusterView for World {
     fn index(&self) -> Index {
         self.index
     }
-    fn children(&self, _key: &JobKey) -> crate::model::ChildCounts {
+    fn children(&self, _key: &JobKey) -> tumen_model::ChildCounts {
         self.children
     }
     fn node(&self, id: NodeId) -> Option<Arc<Node>> {

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
 use super::spawn_essential;
-use crate::env::TaskSet;
-use crate::model::{
+use crate::Ctx;
+use tumen_env::TaskSet;
+use tumen_model::{
     AllocClientStatus, AllocUpdate, Allocation, ClusterView, EvalStatus, EvalTrigger, Evaluation,
     Index, Job, JobKey,
 };
-use crate::rpc::api::ApiError;
-use crate::server::Ctx;
-use crate::state::{Change, Snapshot};
+use tumen_rpc::api::ApiError;
+use tumen_state::{Change, Snapshot};
 
 /// How many requests are queued; others wait until there is room, and each client sends one at a time.
 /// Refusing them would cost a busy leader more than committing them, because clients send them again.

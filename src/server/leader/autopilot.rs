@@ -18,16 +18,16 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::spawn_essential;
-use crate::consensus::{Consensus, Member as Peer, MembershipError, ServerId, Status};
-use crate::env::{TaskSet, timeout};
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::operation::SetConfig;
-use crate::model::view::SchedulerConfig;
-use crate::model::{ClusterView, Level, Member, MemberStatus, Members, Timestamp};
-use crate::rpc::api::{ClusterHealth, ServerHealth};
-use crate::server::Ctx;
-use crate::server::ops::trust_of;
-use crate::state::{Change, Command};
+use crate::Ctx;
+use crate::ops::trust_of;
+use tumen_consensus::{Consensus, Member as Peer, MembershipError, ServerId, Status};
+use tumen_env::{TaskSet, timeout};
+use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::operation::SetConfig;
+use tumen_model::view::SchedulerConfig;
+use tumen_model::{ClusterView, Level, Member, MemberStatus, Members, Timestamp};
+use tumen_rpc::api::{ClusterHealth, ServerHealth};
+use tumen_state::{Change, Command};
 
 /// How often the leader checks the servers if gossip reports no change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -415,7 +415,7 @@ impl Autopilot {
         match step {
             Step::Add(id) => match members.get(id) {
                 Some(member) => {
-                    let peer = crate::consensus::Peer {
+                    let peer = tumen_consensus::Peer {
                         name: member.record.name.clone(),
                         rpc: member.record.rpc_addr.to_string(),
                         build: member.record.build.clone(),
@@ -444,7 +444,7 @@ fn is_healthy(config: &AutopilotConfig, status: &Status, peer: &Peer) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{MemberRecord, ServerRole};
+    use tumen_model::{MemberRecord, ServerRole};
 
     const OURS: Uuid = Uuid::from_u128(99);
 

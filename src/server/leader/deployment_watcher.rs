@@ -8,17 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{sleep_until, spawn_essential};
-use crate::env::TaskSet;
-use crate::model::deployment::{DeploymentGroup, description};
-use crate::model::job::TaskGroup;
-use crate::model::operation::PromoteDeployment;
-use crate::model::plan::DeploymentUpdate;
-use crate::model::{
+use crate::Ctx;
+use tumen_env::TaskSet;
+use tumen_model::deployment::{DeploymentGroup, description};
+use tumen_model::job::TaskGroup;
+use tumen_model::operation::PromoteDeployment;
+use tumen_model::plan::DeploymentUpdate;
+use tumen_model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, Deployment, DeploymentId,
     DeploymentStatus, DesiredTransition, EvalTrigger, Evaluation, Index, Job, Timestamp,
 };
-use crate::server::Ctx;
-use crate::state::{Change, Key, Snapshot, Table};
+use tumen_state::{Change, Key, Snapshot, Table};
 
 /// The pause between two checks, for each allocation that the last one looked at: checking may use a
 /// tenth of a core, however many there are and however much changes.
@@ -327,7 +327,7 @@ fn change(ctx: &Ctx, view: &Snapshot, deployment: &Deployment, step: Step) -> Op
 }
 
 /// The change that ends a deployment with success.
-pub(in crate::server) fn succeed(deployment: &Deployment) -> Change {
+pub(crate) fn succeed(deployment: &Deployment) -> Change {
     set_status(
         deployment,
         DeploymentStatus::Successful,
@@ -348,7 +348,7 @@ fn set_status(deployment: &Deployment, status: DeploymentStatus, description: &s
 }
 
 /// A new evaluation of a deployment's job.
-pub(in crate::server) fn deployment_eval(ctx: &Ctx, job: &Job, id: DeploymentId) -> Evaluation {
+pub(crate) fn deployment_eval(ctx: &Ctx, job: &Job, id: DeploymentId) -> Evaluation {
     let mut eval = Evaluation::pending(
         ctx.eval_id(),
         job,
@@ -361,12 +361,7 @@ pub(in crate::server) fn deployment_eval(ctx: &Ctx, job: &Job, id: DeploymentId)
 
 /// The change that fails a deployment, and reverts the job to its newest stable version if a group
 /// has `auto_revert`.
-pub(in crate::server) fn fail(
-    ctx: &Ctx,
-    view: &Snapshot,
-    deployment: &Deployment,
-    reason: &str,
-) -> Change {
+pub(crate) fn fail(ctx: &Ctx, view: &Snapshot, deployment: &Deployment, reason: &str) -> Change {
     let mut text = reason.to_string();
     let mut revert = None;
     if deployment.groups.values().any(|g| g.auto_revert) {
@@ -398,10 +393,7 @@ pub(in crate::server) fn fail(
 
 /// The version to revert to: the newest stable one before the deployment's. `None` if the job was
 /// changed since, or if that version does not differ.
-pub(in crate::server) fn stable_version(
-    view: &Snapshot,
-    deployment: &Deployment,
-) -> Option<Arc<Job>> {
+pub(crate) fn stable_version(view: &Snapshot, deployment: &Deployment) -> Option<Arc<Job>> {
     let row = view.job_row(&deployment.job_key())?;
     let mut versions = row.versions.iter();
     let current = versions
@@ -415,8 +407,8 @@ pub(in crate::server) fn stable_version(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{AllocDesiredStatus, DeploymentHealth, EvalId};
-    use crate::state::testing::{alloc, deployment, job, node, uuid};
+    use tumen_model::testing::{alloc, deployment, job, node, uuid};
+    use tumen_model::{AllocDesiredStatus, DeploymentHealth, EvalId};
 
     fn no_stop(_: &str) -> Duration {
         Duration::ZERO

@@ -21,14 +21,14 @@ use tokio::sync::mpsc;
 
 use super::eval_worker::{self, LeaseEnd};
 use super::{LeaderTasks, sleep_until, spawn, spawn_essential};
-use crate::env::TaskSet;
-use crate::model::failpoints::Failpoint;
-use crate::model::workers::WorkerConfig;
-use crate::model::{
+use crate::{Ctx, changed};
+use tumen_env::TaskSet;
+use tumen_model::failpoints::Failpoint;
+use tumen_model::workers::WorkerConfig;
+use tumen_model::{
     ClusterView, EvalId, EvalStatus, EvalTrigger, Evaluation, Index, JobKey, Timestamp,
 };
-use crate::server::{Ctx, changed};
-use crate::state::{Key, Snapshot, Table};
+use tumen_state::{Key, Snapshot, Table};
 
 /// When an evaluation that ran out of plan attempts is retried if no capacity becomes free.
 const PLAN_RETRY: Duration = Duration::from_secs(60);

@@ -9,12 +9,13 @@ use tokio::sync::mpsc;
 use super::LeaderTasks;
 use super::eval_broker::superseded_evals;
 use super::plan_applier::PendingPlan;
-use crate::consensus::ProposeError;
-use crate::model::{ClusterView, EvalId, EvalStatus, EvalTrigger, Evaluation, Index, JobKey, Plan};
-use crate::scheduler::{self, Inputs, ScheduleResult};
-use crate::server::Ctx;
-use crate::server::planning_view::PlanningView;
-use crate::state::{Change, Key, Snapshot, Table};
+use crate::Ctx;
+use crate::planning_view::PlanningView;
+use tumen_consensus::ProposeError;
+use tumen_model::{ClusterView, EvalId, EvalStatus, EvalTrigger, Evaluation, Index, JobKey, Plan};
+use tumen_scheduler as scheduler;
+use tumen_scheduler::{Inputs, ScheduleResult};
+use tumen_state::{Change, Key, Snapshot, Table};
 
 /// The end of a lease.
 pub(super) struct LeaseEnd {
@@ -202,7 +203,7 @@ async fn snapshot_at(ctx: &Ctx, index: Index) -> Snapshot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::testing::uuid;
+    use tumen_model::testing::uuid;
 
     /// Other jobs are placed meanwhile, and this one is tried again later. CVE-2022-24684 was a job that
     /// ended the server.
@@ -217,7 +218,7 @@ mod tests {
             }),
             ended,
         };
-        let term = crate::env::TaskSet::new(tokio_util::sync::CancellationToken::new());
+        let term = tumen_env::TaskSet::new(tokio_util::sync::CancellationToken::new());
         super::super::spawn(&term, "eval-worker", async move {
             let _lease = lease;
             panic!("no score");

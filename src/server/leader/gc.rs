@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::spawn_essential;
-use crate::consensus::ProposeError;
-use crate::env::TaskSet;
-use crate::model::{
+use crate::Ctx;
+use crate::ops::acl;
+use tumen_consensus::ProposeError;
+use tumen_env::TaskSet;
+use tumen_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, ClusterView, EvalId, Evaluation,
     Index, JobKey, JobStatus, NodeStatus, Timestamp,
 };
-use crate::server::Ctx;
-use crate::server::ops::acl;
-use crate::state::acl_command::{AclChange, AclGarbage};
-use crate::state::{Change, Garbage, Snapshot};
+use tumen_state::acl_command::{AclChange, AclGarbage};
+use tumen_state::{Change, Garbage, Snapshot};
 
 /// How many objects one command deletes.
 const BATCH_MAX: usize = 1000;
@@ -97,10 +97,7 @@ pub(super) fn start(ctx: &Arc<Ctx>, term: &TaskSet) {
 }
 
 /// Deletes everything that is old enough; returns the index of the last deletion, or of the state.
-pub(in crate::server) async fn collect(
-    ctx: &Ctx,
-    thresholds: GcThresholds,
-) -> Result<Index, ProposeError> {
+pub(crate) async fn collect(ctx: &Ctx, thresholds: GcThresholds) -> Result<Index, ProposeError> {
     let view = ctx.snapshot();
     let mut index = view.index();
     for garbage in split(find_garbage(&view, thresholds, ctx.now())) {

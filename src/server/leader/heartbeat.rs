@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::env::Clock;
-use crate::model::{ClusterView, NodeId};
-use crate::state::Snapshot;
+use tumen_env::Clock;
+use tumen_model::{ClusterView, NodeId};
+use tumen_state::Snapshot;
 
 /// How long a node may be without an open poll before it counts as failed in any case.
 pub const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,15 +7,15 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{sleep_until, spawn_essential};
-use crate::env::TaskSet;
-use crate::model::root_key::{RootKeyMeta, RootKeyState};
-use crate::model::{Level, Timestamp};
-use crate::rpc::api::ApiError;
-use crate::server::Ctx;
-use crate::server::leader::gc::RootKeyThresholds;
-use crate::server::secrets::{self, NewKey};
-use crate::state::variable_command::{ReencryptedItems, RootKeyChange};
-use crate::state::{Change, ChangeResult, Key, Snapshot, Table};
+use crate::Ctx;
+use crate::leader::gc::RootKeyThresholds;
+use crate::secrets::{self, NewKey};
+use tumen_env::TaskSet;
+use tumen_model::root_key::{RootKeyMeta, RootKeyState};
+use tumen_model::{Level, Timestamp};
+use tumen_rpc::api::ApiError;
+use tumen_state::variable_command::{ReencryptedItems, RootKeyChange};
+use tumen_state::{Change, ChangeResult, Key, Snapshot, Table};
 
 /// How many bytes of variables one command encrypts again.
 const BATCH_BYTES: usize = 256 << 10;
@@ -171,7 +171,7 @@ async fn reencrypt(ctx: &Ctx, old: Uuid) -> Result<(), ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::{Command, State};
+    use tumen_state::{Command, State};
 
     const HOUR: Duration = Duration::from_secs(3600);
 

@@ -44,10 +44,10 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::Ctx;
-use crate::env::TaskSet;
-use crate::model::{Index, Timestamp};
-use crate::rpc::api::ClusterHealth;
-use crate::state::Change;
+use tumen_env::TaskSet;
+use tumen_model::{Index, Timestamp};
+use tumen_rpc::api::ClusterHealth;
+use tumen_state::Change;
 
 /// How long a new leader waits before it proposes its barrier again.
 const BARRIER_RETRY: Duration = Duration::from_millis(20);

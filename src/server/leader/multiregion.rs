@@ -1,4 +1,4 @@
-//! Coordinates the deployments of [multiregion](crate::model::multiregion) jobs.
+//! Coordinates the deployments of [multiregion](tumen_model::multiregion) jobs.
 //!
 //! While there is one, this task polls the progress of the other regions, and then starts, completes or
 //! fails the deployment here. A region that does not respond makes it wait.
@@ -11,14 +11,14 @@ use uuid::Uuid;
 
 use super::deployment_watcher::{deployment_eval, fail, succeed};
 use super::spawn_essential;
-use crate::env::TaskSet;
-use crate::model::deployment::description;
-use crate::model::multiregion::{JobRegion, Progress, Step};
-use crate::model::plan::DeploymentUpdate;
-use crate::model::{ClusterView, Deployment, DeploymentStatus, EvalStatus, Job, JobKey};
-use crate::rpc::{Body, Query, Read};
-use crate::server::Ctx;
-use crate::state::{Change, Key, Snapshot, Table};
+use crate::Ctx;
+use tumen_env::TaskSet;
+use tumen_model::deployment::description;
+use tumen_model::multiregion::{JobRegion, Progress, Step};
+use tumen_model::plan::DeploymentUpdate;
+use tumen_model::{ClusterView, Deployment, DeploymentStatus, EvalStatus, Job, JobKey};
+use tumen_rpc::{Body, Query, Read};
+use tumen_state::{Change, Key, Snapshot, Table};
 
 /// The pause between two rounds.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -101,7 +101,7 @@ async fn progress_in(ctx: &Ctx, region: &JobRegion, job: &Job, rollout: Uuid) ->
 }
 
 /// The progress of a rollout in this region.
-pub(in crate::server) fn progress(view: &Snapshot, key: &JobKey, rollout: Uuid) -> Progress {
+pub(crate) fn progress(view: &Snapshot, key: &JobKey, rollout: Uuid) -> Progress {
     let row = view.job_row(key);
     let versions = row.as_ref().map_or(&[][..], |row| &row.versions);
     let is_wanted = |job: &Arc<Job>| job.rollout == Some(rollout) && !job.stop;

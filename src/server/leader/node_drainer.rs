@@ -12,15 +12,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{sleep_until, spawn_essential};
-use crate::env::TaskSet;
-use crate::model::node::{Drain, DrainStatus, NodeEvent};
-use crate::model::{
+use crate::Ctx;
+use crate::node_evals::job_evals;
+use tumen_env::TaskSet;
+use tumen_model::node::{Drain, DrainStatus, NodeEvent};
+use tumen_model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, DesiredTransition, EvalTrigger, Job,
     JobKey, JobType, Node, Timestamp,
 };
-use crate::server::Ctx;
-use crate::server::node_evals::job_evals;
-use crate::state::{Change, Key, SetNodeDrain, Snapshot, Table};
+use tumen_state::{Change, Key, SetNodeDrain, Snapshot, Table};
 
 /// When a step that was not committed is tried again.
 const RETRY: Duration = Duration::from_secs(1);

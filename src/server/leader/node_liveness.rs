@@ -26,16 +26,16 @@ use tokio::time::Instant;
 
 use super::heartbeat::{HEARTBEAT_TIMEOUT, PROBE_AFTER};
 use super::spawn_essential;
-use crate::env::TaskSet;
-use crate::model::failpoints::Failpoint;
-use crate::model::node::NodeEvent;
-use crate::model::{
+use crate::Ctx;
+use crate::node_evals::node_evals;
+use crate::node_prober::{FailedMembers, GracePeriods, NodeProber, Probe};
+use tumen_env::TaskSet;
+use tumen_model::failpoints::Failpoint;
+use tumen_model::node::NodeEvent;
+use tumen_model::{
     AllocClientStatus, ClusterView, EvalTrigger, Node, NodeId, NodeStatus, Timestamp,
 };
-use crate::server::Ctx;
-use crate::server::node_evals::node_evals;
-use crate::server::node_prober::{FailedMembers, GracePeriods, NodeProber, Probe};
-use crate::state::{Change, SetNodeStatus, Snapshot};
+use tumen_state::{Change, SetNodeStatus, Snapshot};
 
 /// A mass failure: at least this many nodes, and this share of all nodes, fail within the window.
 const MASS_FAILURE_MIN: usize = 5;

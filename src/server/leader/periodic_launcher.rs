@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{sleep_until, spawn_essential};
-use crate::env::TaskSet;
-use crate::model::failpoints::Failpoint;
-use crate::model::{Index, JobKey, Timestamp};
-use crate::server::Ctx;
-use crate::state::tables::job::JobRow;
-use crate::state::{Change, Key, LaunchPeriodicJob, Table};
+use crate::Ctx;
+use tumen_env::TaskSet;
+use tumen_model::failpoints::Failpoint;
+use tumen_model::{Index, JobKey, Timestamp};
+use tumen_state::tables::job::JobRow;
+use tumen_state::{Change, Key, LaunchPeriodicJob, Table};
 
 /// The pause between two checks, however often jobs change.
 const PAUSE: Duration = Duration::from_millis(20);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::model::{EvalId, NodeId, NodeUsage, Plan};
+use tumen_model::{EvalId, NodeId, NodeUsage, Plan};
 
 type Used = BTreeMap<NodeId, NodeUsage>;
 

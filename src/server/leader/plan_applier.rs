@@ -12,12 +12,12 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::{mpsc, oneshot};
 
 use super::spawn_essential;
-use crate::consensus::ProposeError;
-use crate::env::TaskSet;
-use crate::model::verify_plan;
-use crate::model::{EvalTrigger, Evaluation, Plan, PlanResult};
-use crate::server::Ctx;
-use crate::state::{Change, ChangeResult, StoredPlan};
+use crate::Ctx;
+use tumen_consensus::ProposeError;
+use tumen_env::TaskSet;
+use tumen_model::verify_plan;
+use tumen_model::{EvalTrigger, Evaluation, Plan, PlanResult};
+use tumen_state::{Change, ChangeResult, StoredPlan};
 
 /// How many plans may wait: more than there are workers.
 const QUEUE_MAX: usize = 64;
@@ -180,9 +180,9 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::model::plan::PlannedStop;
-    use crate::model::{AllocId, EvalId};
-    use crate::state::testing::{alloc, deployment, job, node, uuid};
+    use tumen_model::plan::PlannedStop;
+    use tumen_model::testing::{alloc, deployment, job, node, uuid};
+    use tumen_model::{AllocId, EvalId};
 
     /// Every placement and stop is in exactly one part, and a node's stops are in the part with its
     /// placements.

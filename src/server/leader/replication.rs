@@ -10,14 +10,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::spawn_essential;
-use crate::env::TaskSet;
-use crate::model::namespace::NamespaceWrite;
-use crate::model::replication::Replicated;
-use crate::model::{Caller, Index, Namespace, Timestamp, pool};
-use crate::rpc::{ApiError, Body, Query, Read};
-use crate::server::Ctx;
-use crate::state::acl_command::AclGarbage;
-use crate::state::{Change, ChangeResult, Snapshot};
+use crate::Ctx;
+use tumen_env::TaskSet;
+use tumen_model::namespace::NamespaceWrite;
+use tumen_model::replication::Replicated;
+use tumen_model::{Caller, Index, Namespace, Timestamp, pool};
+use tumen_rpc::{ApiError, Body, Query, Read};
+use tumen_state::acl_command::AclGarbage;
+use tumen_state::{Change, ChangeResult, Snapshot};
 
 /// The wait of the blocking query. After it, the copy is compared even if nothing has changed there.
 const WAIT: Duration = Duration::from_secs(30);
@@ -90,7 +90,7 @@ async fn round(ctx: &Ctx, region: &str, after: Index) -> Result<Index, String> {
 }
 
 /// The replicated objects of a region.
-pub(in crate::server) fn replicated(view: &Snapshot, now: Timestamp) -> Replicated {
+pub(crate) fn replicated(view: &Snapshot, now: Timestamp) -> Replicated {
     macro_rules! without_indexes {
         ($rows:expr) => {{
             let mut rows: Vec<_> = $rows.collect();
@@ -183,7 +183,7 @@ fn difference<T: PartialEq, K: Ord>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::acl::AclPolicy;
+    use tumen_model::acl::AclPolicy;
 
     fn with_policies(policies: &[(&str, &str)]) -> Replicated {
         let policy = |(name, rules): &(&str, &str)| AclPolicy {

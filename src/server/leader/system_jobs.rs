@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::spawn_essential;
-use crate::env::TaskSet;
-use crate::model::{ClusterView, EvalStatus, EvalTrigger, Evaluation, Index, Job, JobKey, Node};
-use crate::scheduler;
-use crate::server::Ctx;
-use crate::state::{Change, Key, Snapshot, Table};
+use crate::Ctx;
+use tumen_env::TaskSet;
+use tumen_model::{ClusterView, EvalStatus, EvalTrigger, Evaluation, Index, Job, JobKey, Node};
+use tumen_scheduler as scheduler;
+use tumen_state::{Change, Key, Snapshot, Table};
 
 /// The pause after a round, for each job and node: the scheduler may use a tenth of a core.
 const PAUSE_PER_CHECK: Duration = Duration::from_micros(10);

@@ -11,12 +11,12 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::spawn_essential;
-use crate::env::{Clock, TaskSet};
-use crate::model::variable::VariableLock;
-use crate::server::Ctx;
-use crate::state::tables::variable::VariableKey;
-use crate::state::variable_command::{VariableAction, VariableChange};
-use crate::state::{Change, Key, Snapshot, Table};
+use crate::Ctx;
+use tumen_env::{Clock, TaskSet};
+use tumen_model::variable::VariableLock;
+use tumen_state::tables::variable::VariableKey;
+use tumen_state::variable_command::{VariableAction, VariableChange};
+use tumen_state::{Change, Key, Snapshot, Table};
 
 /// The pause after a lock could not be released.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

@@ -5,26 +5,26 @@
 
 use std::sync::Arc;
 
-use crate::auth::Acl;
-use crate::model::access::{PoolCapability, VariableCapability, VolumeCapability};
-use crate::model::acl::{AclRead, AclWrite};
-use crate::model::event::{EventObject, Topic};
-use crate::model::job::JobSpec;
-use crate::model::multiregion::MultiregionWrite;
-use crate::model::namespace::NamespaceWrite;
-use crate::model::operation::{DeregisterJob, VariableWrite};
-use crate::model::sign_in::{SignInRead, SignInWrite};
-use crate::model::trust;
-use crate::model::variable::Items;
-use crate::model::why::Subject;
-use crate::model::{
+use crate::Ctx;
+use crate::access::Rights;
+use tumen_auth::Acl;
+use tumen_model::access::{PoolCapability, VariableCapability, VolumeCapability};
+use tumen_model::acl::{AclRead, AclWrite};
+use tumen_model::event::{EventObject, Topic};
+use tumen_model::job::JobSpec;
+use tumen_model::multiregion::MultiregionWrite;
+use tumen_model::namespace::NamespaceWrite;
+use tumen_model::operation::{DeregisterJob, VariableWrite};
+use tumen_model::sign_in::{SignInRead, SignInWrite};
+use tumen_model::trust;
+use tumen_model::variable::Items;
+use tumen_model::why::Subject;
+use tumen_model::{
     Access, AllocId, Caller, Capability, ClusterView, DeploymentId, EvalId, JobKey, Namespace,
     NodeId, Purpose, Variable,
 };
-use crate::rpc::api::{ApiError, Body, CallResponse, Op, Query, Read};
-use crate::server::Ctx;
-use crate::server::access::Rights;
-use crate::state::Snapshot;
+use tumen_rpc::api::{ApiError, Body, CallResponse, Op, Query, Read};
+use tumen_state::Snapshot;
 
 use Capability as C;
 

@@ -7,20 +7,20 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{CallCtx, sign_in};
-use crate::auth::policy::Policy;
-use crate::env::disk::read_all;
-use crate::model::access::Secret;
-use crate::model::acl::{
+use crate::Ctx;
+use crate::access::policies_of;
+use tumen_auth::policy::Policy;
+use tumen_env::disk::read_all;
+use tumen_model::access::Secret;
+use tumen_model::acl::{
     AclObjects, AclPolicy, AclRead, AclRole, AclToken, AclWrite, OneTimeToken, RoleLink,
     TokenRequest,
 };
-use crate::model::validation_error::multierror;
-use crate::model::{Caller, Index, Timestamp, duration};
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::server::Ctx;
-use crate::server::access::policies_of;
-use crate::state::acl_command::{AclChange, AclGarbage};
-use crate::state::{Change, ChangeError, ChangeResult, Snapshot};
+use tumen_model::validation_error::multierror;
+use tumen_model::{Caller, Index, Timestamp, duration};
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::acl_command::{AclChange, AclGarbage};
+use tumen_state::{Change, ChangeError, ChangeResult, Snapshot};
 
 /// How long a one-time token is valid.
 const ONE_TIME_TTL: Duration = Duration::from_secs(600);
@@ -57,7 +57,7 @@ impl Own {
         let policies = match (&token, ctx.workload(view, caller)) {
             (Some(token), _) => policies_of(view, token),
             (None, Some(task)) => task.policies(view),
-            (None, None) => vec![crate::model::acl::ANONYMOUS.to_string()],
+            (None, None) => vec![tumen_model::acl::ANONYMOUS.to_string()],
         };
         Self {
             management: token.as_ref().is_some_and(|token| token.management),
@@ -435,7 +435,7 @@ fn exchange(ctx: &Ctx, view: &Snapshot, secret: Secret) -> Result<AclChange, Api
 }
 
 /// The expired tokens that are old enough to be deleted.
-pub(in crate::server) fn garbage(view: &Snapshot, now: Timestamp, age: Duration) -> AclGarbage {
+pub(crate) fn garbage(view: &Snapshot, now: Timestamp, age: Duration) -> AclGarbage {
     let old = |token: &&Arc<AclToken>| token.is_expired(now) && now.since(token.expires) >= age;
     let tokens = view.acl().tokens().filter(old);
     let one_time = view

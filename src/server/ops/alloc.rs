@@ -1,10 +1,10 @@
 //! Allocations: stop.
 
 use super::{CallCtx, stored_eval};
-use crate::model::operation::StopAlloc;
-use crate::model::{ClusterView, DesiredTransition, EvalTrigger, Evaluation};
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::state::Change;
+use tumen_model::operation::StopAlloc;
+use tumen_model::{ClusterView, DesiredTransition, EvalTrigger, Evaluation};
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::Change;
 
 pub(super) async fn stop(call: &CallCtx<'_>, op: StopAlloc) -> Result<CallResponse, ApiError> {
     let ctx = call.ctx;

@@ -1,17 +1,17 @@
-//! Sends the writes of [replicated](crate::model::replication) objects to the authoritative region.
+//! Sends the writes of [replicated](tumen_model::replication) objects to the authoritative region.
 
 use std::time::Duration;
 
 use super::CallCtx;
-use crate::env::timeout;
-use crate::model::acl::{AclObjects, AclWrite};
-use crate::model::namespace::NamespaceWrite;
-use crate::model::sign_in::{SignInObjects, SignInWrite};
-use crate::model::{Caller, ClusterView};
-use crate::rpc::api::{ApiError, CallResponse, Op};
-use crate::server::Ctx;
-use crate::server::leader::LeaderTasks;
-use crate::state::Snapshot;
+use crate::Ctx;
+use crate::leader::LeaderTasks;
+use tumen_env::timeout;
+use tumen_model::acl::{AclObjects, AclWrite};
+use tumen_model::namespace::NamespaceWrite;
+use tumen_model::sign_in::{SignInObjects, SignInWrite};
+use tumen_model::{Caller, ClusterView};
+use tumen_rpc::api::{ApiError, CallResponse, Op};
+use tumen_state::Snapshot;
 
 /// How long a write waits until it has been copied back, so that its caller can read it here.
 const COPY_TIMEOUT: Duration = Duration::from_secs(3);

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use super::read::trust_of;
 use super::{CallCtx, introduction};
-use crate::model::member_name::{MEMBER_ATTRIBUTE, MemberName, RemovedAgents};
-use crate::model::operation::{NodeCredentials, RegisterServices, SetServices};
-use crate::model::{
+use crate::Ctx;
+use crate::leader::LeaderTasks;
+use crate::node_evals::node_evals;
+use tumen_model::member_name::{MEMBER_ATTRIBUTE, MemberName, RemovedAgents};
+use tumen_model::operation::{NodeCredentials, RegisterServices, SetServices};
+use tumen_model::{
     AllocId, AllocUpdate, ClusterView, EvalTrigger, MemberStatus, Node, NodeId, NodeStatus,
 };
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::server::Ctx;
-use crate::server::leader::LeaderTasks;
-use crate::server::node_evals::node_evals;
-use crate::state::{Change, Snapshot};
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::{Change, Snapshot};
 
 /// The node that a request comes from, if its secret is right.
 fn authenticate(call: &CallCtx<'_>, from: NodeCredentials) -> Result<Arc<Node>, ApiError> {

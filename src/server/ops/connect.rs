@@ -8,14 +8,14 @@ use std::time::Duration;
 use jiff::Timestamp as Time;
 use uuid::Uuid;
 
-use crate::auth::policy::Policy;
-use crate::env::tls::{Authority, Lifetime, Names};
-use crate::model::connect::{CertificateRequest, MeshService, ProxyCertificate, proxy_config};
-use crate::model::root_key::RootKeyMeta;
-use crate::model::{ClusterView, Timestamp, glob};
-use crate::rpc::api::ApiError;
-use crate::server::{Ctx, secrets};
-use crate::state::Snapshot;
+use crate::{Ctx, secrets};
+use tumen_auth::policy::Policy;
+use tumen_env::tls::{Authority, Lifetime, Names};
+use tumen_model::connect::{CertificateRequest, MeshService, ProxyCertificate, proxy_config};
+use tumen_model::root_key::RootKeyMeta;
+use tumen_model::{ClusterView, Timestamp, glob};
+use tumen_rpc::api::ApiError;
+use tumen_state::Snapshot;
 
 /// How often proxies get a new certificate, with the authorities of that time. Root keys are kept for
 /// an hour after they were replaced, unless the configuration says less.
@@ -137,7 +137,7 @@ async fn authority(ctx: &Ctx, key: &RootKeyMeta) -> Result<Option<(Authority, St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::root_key::RootKeyState;
+    use tumen_model::root_key::RootKeyState;
 
     #[test]
     fn a_new_authority_signs_when_all_proxies_know_it() {

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::{CallCtx, stored_eval};
-use crate::model::deployment::description;
-use crate::model::operation::{PauseDeployment, PromoteDeployment, SetDeploymentHealth};
-use crate::model::plan::DeploymentUpdate;
-use crate::model::{ClusterView, Deployment, DeploymentId, DeploymentStatus, Evaluation};
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::server::leader::deployment_watcher::{self, deployment_eval, stable_version};
-use crate::state::{Applied, Change, Snapshot};
+use crate::leader::deployment_watcher::{self, deployment_eval, stable_version};
+use tumen_model::deployment::description;
+use tumen_model::operation::{PauseDeployment, PromoteDeployment, SetDeploymentHealth};
+use tumen_model::plan::DeploymentUpdate;
+use tumen_model::{ClusterView, Deployment, DeploymentId, DeploymentStatus, Evaluation};
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::{Applied, Change, Snapshot};
 
 /// The deployment, unless it has ended; `what` is the verb for the error.
 fn active(view: &Snapshot, id: DeploymentId, what: &str) -> Result<Arc<Deployment>, ApiError> {

@@ -8,15 +8,15 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use crate::model::claims::{ExtraClaims, Subject, identified_job};
-use crate::model::identity::{Identity, PublicKeys, Token, TokenRequest};
-use crate::model::root_key::RootKey;
-use crate::model::vault::VaultAccess;
-use crate::model::{ClusterView, Task, Timestamp};
-use crate::rpc::api::ApiError;
-use crate::server::identity::{Audience, Claims, encode};
-use crate::server::{Ctx, secrets};
-use crate::state::Snapshot;
+use crate::identity::{Audience, Claims, encode};
+use crate::{Ctx, secrets};
+use tumen_model::claims::{ExtraClaims, Subject, identified_job};
+use tumen_model::identity::{Identity, PublicKeys, Token, TokenRequest};
+use tumen_model::root_key::RootKey;
+use tumen_model::vault::VaultAccess;
+use tumen_model::{ClusterView, Task, Timestamp};
+use tumen_rpc::api::ApiError;
+use tumen_state::Snapshot;
 
 /// How often clients ask again at least: the signing key may have been replaced.
 const RENEW_MAX: Duration = Duration::from_secs(30 * 60);
@@ -154,7 +154,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::state::testing::{alloc, eval, job, node};
+    use tumen_model::testing::{alloc, eval, job, node};
 
     #[test]
     fn a_token_is_signed_and_replaced_after_half_its_life() {

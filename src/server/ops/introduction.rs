@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{CallCtx, node_identity};
-use crate::model::identity::{AUDIENCE, IntroductionRequest, Token};
-use crate::model::{Caller, Node};
-use crate::rpc::api::ApiError;
-use crate::server::identity::{Enforcement, encode, seconds, verified};
-use crate::server::{Ctx, secrets};
+use crate::identity::{Enforcement, encode, seconds, verified};
+use crate::{Ctx, secrets};
+use tumen_model::identity::{AUDIENCE, IntroductionRequest, Token};
+use tumen_model::{Caller, Node};
+use tumen_rpc::api::ApiError;
 
 /// What a token says. Times are in seconds since the epoch.
 #[derive(Debug, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub(super) async fn create(ctx: &Ctx, request: &IntroductionRequest) -> Result<T
     let ttl = match request.ttl {
         Duration::ZERO => config.ttl,
         ttl if ttl > config.ttl_max => {
-            let max = crate::model::duration::format(config.ttl_max);
+            let max = tumen_model::duration::format(config.ttl_max);
             let text = format!("the TTL of an introduction token can be at most {max}");
             return Err(ApiError::BadRequest(text));
         }

@@ -3,16 +3,14 @@
 use uuid::Uuid;
 
 use super::{CallCtx, namespace, stored_eval, with_priority};
-use crate::model::job::JobSpec;
-use crate::model::operation::{
-    DeregisterJob, EvaluateJob, RegisterJob, RevertJob, SetJobStability,
-};
-use crate::model::validate::validate;
-use crate::model::{
+use tumen_admission::validate::validate;
+use tumen_model::job::JobSpec;
+use tumen_model::operation::{DeregisterJob, EvaluateJob, RegisterJob, RevertJob, SetJobStability};
+use tumen_model::{
     AllocClientStatus, ClusterView, DesiredTransition, EvalTrigger, Evaluation, Job, JobKey,
 };
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::state::{Applied, Change, ChangeResult, JobRegistration, Snapshot};
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::{Applied, Change, ChangeResult, JobRegistration, Snapshot};
 
 /// `rollout`: see [`Job::rollout`].
 pub(super) async fn register(

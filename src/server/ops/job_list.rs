@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::model::{ClusterView, Index, Job, JobKey, Namespace};
-use crate::rpc::api::{GroupSummary, JobList, JobSummary, ListedJob};
-use crate::state::tables::job::JobRow;
-use crate::state::{SeenJobs, Snapshot};
+use tumen_model::{ClusterView, Index, Job, JobKey, Namespace};
+use tumen_rpc::api::{GroupSummary, JobList, JobSummary, ListedJob};
+use tumen_state::tables::job::JobRow;
+use tumen_state::{SeenJobs, Snapshot};
 
 /// The newest list of jobs, which responses share. One change may wake thousands of blocking queries
 /// for the same list.

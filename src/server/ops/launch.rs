@@ -1,10 +1,10 @@
 //! Launches of jobs that create others.
 
 use super::{CallCtx, stored_eval};
-use crate::model::operation::DispatchJob;
-use crate::model::{ClusterView, JobKey};
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::state::{Change, ChangeResult, LaunchPeriodicJob, NewDispatch};
+use tumen_model::operation::DispatchJob;
+use tumen_model::{ClusterView, JobKey};
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::{Change, ChangeResult, LaunchPeriodicJob, NewDispatch};
 
 /// Launches a periodic job now, whatever its schedule says.
 pub(super) async fn periodic(call: &CallCtx<'_>, key: JobKey) -> Result<CallResponse, ApiError> {

@@ -39,12 +39,12 @@ use futures_util::future::BoxFuture;
 
 use super::identity::load_key;
 use super::{Ctx, LeaderTasks, Server};
-use crate::consensus::ProposeError;
-use crate::env::timeout;
-use crate::model::multiregion::MultiregionWrite;
-use crate::model::{Caller, EvalId, Evaluation, Index, RequestId};
-use crate::rpc::api::{Api, ApiError, Call, CallResponse, Op, Query, QueryResponse};
-use crate::state::{Applied, Change, ChangeResult, Command};
+use tumen_consensus::ProposeError;
+use tumen_env::timeout;
+use tumen_model::multiregion::MultiregionWrite;
+use tumen_model::{Caller, EvalId, Evaluation, Index, RequestId};
+use tumen_rpc::api::{Api, ApiError, Call, CallResponse, Op, Query, QueryResponse};
+use tumen_state::{Applied, Change, ChangeResult, Command};
 
 pub(super) use job_list::JobListCache;
 pub(super) use read::trust_of;

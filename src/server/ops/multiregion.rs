@@ -8,11 +8,11 @@ use futures_util::future::join_all;
 
 use super::job::key_of;
 use super::{CallCtx, deployment, job};
-use crate::model::multiregion::{JobRegion, MultiregionWrite};
-use crate::model::operation::{DeregisterJob, RegisterJob};
-use crate::model::{ClusterView, Level};
-use crate::rpc::api::{ApiError, CallResponse, Op};
-use crate::state::ChangeError;
+use tumen_model::multiregion::{JobRegion, MultiregionWrite};
+use tumen_model::operation::{DeregisterJob, RegisterJob};
+use tumen_model::{ClusterView, Level};
+use tumen_rpc::api::{ApiError, CallResponse, Op};
+use tumen_state::ChangeError;
 
 pub(super) async fn write(
     call: &CallCtx<'_>,

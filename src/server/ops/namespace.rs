@@ -2,11 +2,11 @@
 
 use super::CallCtx;
 use super::job::single_error;
-use crate::model::job::JobSpec;
-use crate::model::namespace::{NamespaceSpec, NamespaceWrite};
-use crate::model::validation_error;
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::state::{Change, Snapshot};
+use tumen_model::job::JobSpec;
+use tumen_model::namespace::{NamespaceSpec, NamespaceWrite};
+use tumen_model::validation_error;
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::{Change, Snapshot};
 
 pub(super) async fn write(
     call: &CallCtx<'_>,

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::{CallCtx, stored_evals};
-use crate::model::node::{Drain, DrainStatus, NodeEvent};
-use crate::model::operation::{DrainNode, SetNodeEligibility};
-use crate::model::{ClusterView, Eligibility, EvalTrigger, Node, NodeId, NodeStatus};
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::server::node_evals::node_evals;
-use crate::state::{Applied, Change, Garbage, SetNodeDrain, SetNodeStatus};
+use crate::node_evals::node_evals;
+use tumen_model::node::{Drain, DrainStatus, NodeEvent};
+use tumen_model::operation::{DrainNode, SetNodeEligibility};
+use tumen_model::{ClusterView, Eligibility, EvalTrigger, Node, NodeId, NodeStatus};
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::{Applied, Change, Garbage, SetNodeDrain, SetNodeStatus};
 
 fn known(call: &CallCtx<'_>, id: NodeId) -> Result<std::sync::Arc<Node>, ApiError> {
     let node = call.ctx.snapshot().node(id);

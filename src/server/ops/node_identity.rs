@@ -6,13 +6,13 @@
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::model::identity::{AUDIENCE, DEFAULT, Token};
-use crate::model::operation::NodeCredentials;
-use crate::model::{ClusterView, Jwt, Node, NodeId};
-use crate::rpc::api::ApiError;
-use crate::server::identity::{encode, seconds, verified};
-use crate::server::{Ctx, secrets};
-use crate::state::Snapshot;
+use crate::identity::{encode, seconds, verified};
+use crate::{Ctx, secrets};
+use tumen_model::identity::{AUDIENCE, DEFAULT, Token};
+use tumen_model::operation::NodeCredentials;
+use tumen_model::{ClusterView, Jwt, Node, NodeId};
+use tumen_rpc::api::ApiError;
+use tumen_state::Snapshot;
 
 /// What an identity says. Times are in seconds since the epoch.
 #[derive(Debug, Serialize, Deserialize)]

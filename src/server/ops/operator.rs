@@ -3,12 +3,12 @@
 use uuid::Uuid;
 
 use super::CallCtx;
-use crate::consensus::{Consensus, ServerId, TransferError};
-use crate::model::{ClusterView, EvalId};
-use crate::rpc::api::{ApiError, CallResponse, RaftServer};
-use crate::server::leader::gc::{self, GcThresholds};
-use crate::state::command::Garbage;
-use crate::state::{Change, ChangeError, ChangeResult};
+use crate::leader::gc::{self, GcThresholds};
+use tumen_consensus::{Consensus, ServerId, TransferError};
+use tumen_model::{ClusterView, EvalId};
+use tumen_rpc::api::{ApiError, CallResponse, RaftServer};
+use tumen_state::command::Garbage;
+use tumen_state::{Change, ChangeError, ChangeResult};
 
 /// Stores a configuration. If the modify index is not the expected one, that is no error: nothing
 /// is updated.

@@ -4,15 +4,16 @@ use std::sync::Arc;
 
 use super::job::{check, key_of};
 use super::{CallCtx, namespace};
-use crate::model::diff;
-use crate::model::job::JobSpec;
-use crate::model::operation::PlanJob;
-use crate::model::{ClusterView, EvalTrigger, Evaluation, Job};
-use crate::rpc::api::{ApiError, CallResponse, PlannedJob};
-use crate::scheduler::explain::placement;
-use crate::scheduler::{self, Inputs};
-use crate::server::planning_view::PlanningView;
-use crate::state::Snapshot;
+use crate::planning_view::PlanningView;
+use tumen_model::diff;
+use tumen_model::job::JobSpec;
+use tumen_model::operation::PlanJob;
+use tumen_model::{ClusterView, EvalTrigger, Evaluation, Job};
+use tumen_rpc::api::{ApiError, CallResponse, PlannedJob};
+use tumen_scheduler as scheduler;
+use tumen_scheduler::Inputs;
+use tumen_scheduler::explain::placement;
+use tumen_state::Snapshot;
 
 pub(super) async fn dry_run(call: &CallCtx<'_>, op: PlanJob) -> Result<CallResponse, ApiError> {
     let (ctx, mut spec) = (call.ctx, *op.job);
@@ -62,7 +63,7 @@ fn as_registered(
     known: Option<&Job>,
     spec: JobSpec,
     base: &Snapshot,
-    now: crate::model::Timestamp,
+    now: tumen_model::Timestamp,
 ) -> Job {
     let Some(known) = known else {
         let mut job = Job::new(spec, now);

@@ -1,10 +1,10 @@
 //! Node pools.
 
 use super::CallCtx;
-use crate::model::pool::{self, NodePool};
-use crate::model::validation_error;
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::state::Change;
+use tumen_model::pool::{self, NodePool};
+use tumen_model::validation_error;
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::Change;
 
 pub(super) async fn upsert(call: &CallCtx<'_>, new: NodePool) -> Result<CallResponse, ApiError> {
     let errors = new.validation_errors();

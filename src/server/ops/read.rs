@@ -9,29 +9,29 @@ use super::{
     access, acl, connect, explain, identity, introduction, job_list, node_identity, root_key,
     snapshot, variable,
 };
-use crate::env::{timeout, timeout_at};
-use crate::model::acl::AclObjects;
-use crate::model::event::Topic;
-use crate::model::failpoints::Failpoint;
-use crate::model::member_name;
-use crate::model::trust::{self, Trust};
-use crate::model::variable::directory;
-use crate::model::{
+use crate::Ctx;
+use crate::access::Rights;
+use crate::identity::load_key;
+use crate::leader::heartbeat::OpenPoll;
+use crate::leader::multiregion;
+use crate::leader::replication::replicated;
+use crate::leader_contact::LEADER_CONTACT_MAX;
+use tumen_env::{timeout, timeout_at};
+use tumen_model::acl::AclObjects;
+use tumen_model::event::Topic;
+use tumen_model::failpoints::Failpoint;
+use tumen_model::member_name;
+use tumen_model::trust::{self, Trust};
+use tumen_model::variable::directory;
+use tumen_model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, EvalId, Evaluation, Index, Namespace,
     NodeId,
 };
-use crate::rpc::api::{
+use tumen_rpc::api::{
     ApiError, Body, ClientAllocs, ClusterHealth, Part, Query, QueryResponse, Read,
 };
-use crate::server::Ctx;
-use crate::server::access::Rights;
-use crate::server::identity::load_key;
-use crate::server::leader::heartbeat::OpenPoll;
-use crate::server::leader::multiregion;
-use crate::server::leader::replication::replicated;
-use crate::server::leader_contact::LEADER_CONTACT_MAX;
-use crate::state::tables::variable::StoredVariable;
-use crate::state::{Key, Snapshot, Table};
+use tumen_state::tables::variable::StoredVariable;
+use tumen_state::{Key, Snapshot, Table};
 
 /// How long a stale read waits for this server to reach the index that the caller has seen
 /// elsewhere.
@@ -374,7 +374,7 @@ fn client_allocs(view: &Snapshot, node: NodeId, known_until: Index) -> ClientAll
 }
 
 /// What the agents of a secure cluster trust.
-pub(in crate::server) fn trust_of(view: &Snapshot) -> Trust {
+pub(crate) fn trust_of(view: &Snapshot) -> Trust {
     let namespace = Namespace::default();
     // Those first that were written first.
     let names = |dir: &str| {

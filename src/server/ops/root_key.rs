@@ -1,13 +1,13 @@
 //! The keyring: rotate, remove keys.
 
 use super::CallCtx;
-use crate::model::operation::{RemoveRootKey, RotateRootKey};
-use crate::model::root_key::RootKeyInfo;
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::server::Ctx;
-use crate::server::secrets::{self, NewKey};
-use crate::state::variable_command::RootKeyChange;
-use crate::state::{Change, Snapshot};
+use crate::Ctx;
+use crate::secrets::{self, NewKey};
+use tumen_model::operation::{RemoveRootKey, RotateRootKey};
+use tumen_model::root_key::RootKeyInfo;
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::variable_command::RootKeyChange;
+use tumen_state::{Change, Snapshot};
 
 /// All root keys. Keys that this server lacks are fetched from the others.
 pub(super) async fn list(ctx: &Ctx, view: &Snapshot) -> Vec<RootKeyInfo> {

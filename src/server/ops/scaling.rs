@@ -2,10 +2,10 @@
 
 use super::job::{check, has_allocs, missing_version, registered};
 use super::{CallCtx, with_priority};
-use crate::model::operation::{NoteScaling, ScaleJob, SetVersionTag};
-use crate::model::{ClusterView, EvalTrigger, Evaluation, Job, JobKey, JobType, Level};
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::state::{Change, JobRegistration, JobScaling};
+use tumen_model::operation::{NoteScaling, ScaleJob, SetVersionTag};
+use tumen_model::{ClusterView, EvalTrigger, Evaluation, Job, JobKey, JobType, Level};
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::{Change, JobRegistration, JobScaling};
 
 /// Changes the count of a group.
 pub(super) async fn scale(call: &CallCtx<'_>, op: ScaleJob) -> Result<CallResponse, ApiError> {

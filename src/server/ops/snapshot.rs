@@ -3,12 +3,12 @@
 use bytes::Bytes;
 
 use super::CallCtx;
-use crate::env::archive::{Archive, Configuration, Meta, Server};
-use crate::model::operation::SnapshotChunk;
-use crate::model::{ClusterView, EvalTrigger, Evaluation, Job, JobStatus};
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::server::Ctx;
-use crate::state::{Change, Snapshot, State};
+use crate::Ctx;
+use tumen_env::archive::{Archive, Configuration, Meta, Server};
+use tumen_model::operation::SnapshotChunk;
+use tumen_model::{ClusterView, EvalTrigger, Evaluation, Job, JobStatus};
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::{Change, Snapshot, State};
 
 /// How many evaluations one command creates after a restore.
 const EVALS_MAX: usize = 1_000;
@@ -32,7 +32,7 @@ pub(super) async fn save(ctx: &Ctx, view: &Snapshot) -> Result<Bytes, ApiError> 
 fn meta(ctx: &Ctx, view: &Snapshot) -> Meta {
     let group = ctx.raft.view();
     let (index, term) = (view.index(), group.term);
-    let server = |server: &crate::rpc::api::RaftServer| Server {
+    let server = |server: &tumen_rpc::api::RaftServer| Server {
         suffrage: u8::from(!server.voter),
         id: server.id.to_string(),
         address: server.addr.to_string(),

@@ -8,16 +8,16 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::CallCtx;
-use crate::model::operation::{VariableWrite, WriteVariable};
-use crate::model::trust;
-use crate::model::variable::{self, Items, VariableLock};
-use crate::model::{Index, Namespace, Variable, VariableMeta};
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::server::leader::LeaderTasks;
-use crate::server::{Ctx, secrets};
-use crate::state::tables::variable::StoredVariable;
-use crate::state::variable_command::{VariableAction, VariableChange};
-use crate::state::{Change, ChangeError, ChangeResult, Snapshot};
+use crate::leader::LeaderTasks;
+use crate::{Ctx, secrets};
+use tumen_model::operation::{VariableWrite, WriteVariable};
+use tumen_model::trust;
+use tumen_model::variable::{self, Items, VariableLock};
+use tumen_model::{Index, Namespace, Variable, VariableMeta};
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::tables::variable::StoredVariable;
+use tumen_state::variable_command::{VariableAction, VariableChange};
+use tumen_state::{Change, ChangeError, ChangeResult, Snapshot};
 
 /// One variable, decrypted.
 pub(super) async fn read(

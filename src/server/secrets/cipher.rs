@@ -6,17 +6,17 @@
 use aes_gcm::aead::{AeadInPlace, KeyInit};
 use aes_gcm::{Aes256Gcm, Nonce, Tag};
 
-use crate::env::Entropy;
-use crate::model::root_key::RootKey;
-use crate::model::variable::{Items, SealedItems};
-use crate::model::{Level, Namespace};
+use tumen_env::Entropy;
+use tumen_model::root_key::RootKey;
+use tumen_model::variable::{Items, SealedItems};
+use tumen_model::{Level, Namespace};
 
 const NONCE: usize = 12;
 const TAG: usize = 16;
 
 /// The variable that items belong to.
 #[derive(Clone, Copy)]
-pub(in crate::server) struct Owner<'a> {
+pub(crate) struct Owner<'a> {
     pub namespace: &'a Namespace,
     pub path: &'a str,
 }
@@ -28,7 +28,7 @@ impl Owner<'_> {
 }
 
 /// Encrypts the items of a variable.
-pub(in crate::server) fn seal(
+pub(crate) fn seal(
     key: &RootKey,
     entropy: &dyn Entropy,
     owner: Owner<'_>,
@@ -54,11 +54,7 @@ pub(in crate::server) fn seal(
 }
 
 /// Decrypts the items of a variable; `None` if they were changed or belong to another one.
-pub(in crate::server) fn open(
-    key: &RootKey,
-    owner: Owner<'_>,
-    sealed: &SealedItems,
-) -> Option<Items> {
+pub(crate) fn open(key: &RootKey, owner: Owner<'_>, sealed: &SealedItems) -> Option<Items> {
     let (nonce, rest) = sealed.bytes.split_at_checked(NONCE)?;
     let (text, tag) = rest.split_at_checked(rest.len().checked_sub(TAG)?)?;
     let mut text = text.to_vec();
@@ -76,7 +72,7 @@ pub(in crate::server) fn open(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use tumen_env::Env;
 
     #[test]
     fn items_can_be_read_only_with_their_key_and_at_their_path() {

@@ -8,10 +8,10 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::env::atomic_file::{self, AtomicFileError, Magic};
-use crate::env::{Disk, Env};
-use crate::model::root_key::RootKey;
-use crate::rpc::RootKeyApi;
+use tumen_env::atomic_file::{self, AtomicFileError, Magic};
+use tumen_env::{Disk, Env};
+use tumen_model::root_key::RootKey;
+use tumen_rpc::RootKeyApi;
 
 const MAGIC: Magic = *b"TRK1";
 
@@ -129,7 +129,7 @@ impl RootKeyApi for Keystore {
     fn put(&self, key: RootKey) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let added = self.add(key).await;
-            added.map_err(|error| crate::model::error_chain(&error))
+            added.map_err(|error| tumen_model::error_chain(&error))
         })
     }
 }

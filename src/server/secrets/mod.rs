@@ -20,17 +20,17 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Ctx;
-use crate::model::root_key::{RootKey, RootKeyMeta, RootKeyState};
-use crate::model::variable::{Items, SealedItems};
-use crate::model::{Level, MemberStatus, Namespace, RequestId, Timestamp, error_chain};
-use crate::rpc::api::ApiError;
-use crate::rpc::{fetch_root_key, send_root_key};
-use crate::state::tables::variable::StoredVariable;
-use crate::state::variable_command::RootKeyChange;
-use crate::state::{Change, Command, Key, Table};
 use cipher::Owner;
 pub use keystore::Keystore;
 pub(super) use signing::{algorithm, authenticate, mesh_seed, public_key, sign, verify};
+use tumen_model::root_key::{RootKey, RootKeyMeta, RootKeyState};
+use tumen_model::variable::{Items, SealedItems};
+use tumen_model::{Level, MemberStatus, Namespace, RequestId, Timestamp, error_chain};
+use tumen_rpc::api::ApiError;
+use tumen_rpc::{fetch_root_key, send_root_key};
+use tumen_state::tables::variable::StoredVariable;
+use tumen_state::variable_command::RootKeyChange;
+use tumen_state::{Change, Command, Key, Table};
 
 /// How long another server may take to send or store a key.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -197,7 +197,7 @@ fn peers(ctx: &Ctx) -> Vec<Peer> {
     };
     let (own, members) = (cluster.consensus.id().0, cluster.members.borrow().clone());
     let others = ctx.raft.view().servers.into_iter().filter(|s| s.id != own);
-    let peer = |server: crate::rpc::api::RaftServer| {
+    let peer = |server: tumen_rpc::api::RaftServer| {
         let member = members.get(&server.id);
         Peer {
             addr: member.map_or(server.addr, |m| m.record.rpc_addr),

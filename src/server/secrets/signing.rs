@@ -11,8 +11,8 @@ use ring::signature::{
 };
 use sha2::Sha256;
 
-use crate::model::identity::{KeyAlgorithm, PublicKey};
-use crate::model::root_key::RootKey;
+use tumen_model::identity::{KeyAlgorithm, PublicKey};
+use tumen_model::root_key::RootKey;
 
 /// Separates this use of a root key from the encryption of variables.
 const PURPOSE: &[u8] = b"tumen workload identities v1";
@@ -32,12 +32,12 @@ fn derived(key: &RootKey, purpose: &[u8]) -> [u8; 32] {
 }
 
 /// The seed of the authority for the certificates of the service mesh.
-pub(in crate::server) fn mesh_seed(key: &RootKey) -> [u8; 32] {
+pub(crate) fn mesh_seed(key: &RootKey) -> [u8; 32] {
     derived(key, MESH)
 }
 
 /// A code for a message that only this cluster can compute.
-pub(in crate::server) fn authenticate(key: &RootKey, message: &[u8]) -> [u8; 32] {
+pub(crate) fn authenticate(key: &RootKey, message: &[u8]) -> [u8; 32] {
     let key = hmac::Key::new(hmac::HMAC_SHA256, &derived(key, MESSAGES));
     let code = hmac::sign(&key, message);
     code.as_ref().try_into().expect("codes have 32 bytes")
@@ -65,7 +65,7 @@ impl SigningKey {
 }
 
 /// The name of the signatures by a root key, as tokens have it.
-pub(in crate::server) fn algorithm(key: &RootKey) -> &'static str {
+pub(crate) fn algorithm(key: &RootKey) -> &'static str {
     match SigningKey::of(key) {
         SigningKey::Rsa(_) => RSA,
         SigningKey::Ed25519(_) => EDWARDS,
@@ -73,7 +73,7 @@ pub(in crate::server) fn algorithm(key: &RootKey) -> &'static str {
 }
 
 /// What verifies the signatures by this root key.
-pub(in crate::server) fn public_key(key: &RootKey) -> PublicKey {
+pub(crate) fn public_key(key: &RootKey) -> PublicKey {
     let algorithm = match SigningKey::of(key) {
         SigningKey::Rsa(pair) => {
             let public = PublicKeyComponents::<Vec<u8>>::from(pair.public());
@@ -93,7 +93,7 @@ pub(in crate::server) fn public_key(key: &RootKey) -> PublicKey {
     }
 }
 
-pub(in crate::server) fn sign(key: &RootKey, message: &[u8]) -> Vec<u8> {
+pub(crate) fn sign(key: &RootKey, message: &[u8]) -> Vec<u8> {
     match SigningKey::of(key) {
         SigningKey::Rsa(pair) => {
             let mut signature = vec![0; pair.public().modulus_len()];
@@ -112,12 +112,7 @@ pub(in crate::server) fn sign(key: &RootKey, message: &[u8]) -> Vec<u8> {
 }
 
 /// Whether this root key has signed the message, with the [`algorithm`] of this name.
-pub(in crate::server) fn verify(
-    key: &RootKey,
-    algorithm: &str,
-    message: &[u8],
-    signature: &[u8],
-) -> bool {
+pub(crate) fn verify(key: &RootKey, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
     let verified = match (SigningKey::of(key), algorithm) {
         (SigningKey::Rsa(pair), RSA) => {
             let public = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, pair.public());

@@ -4,12 +4,12 @@ mod provider;
 mod sign_in;
 
 use super::*;
-use crate::model::access::{Secret, TaskCaller};
-use crate::model::acl::*;
-use crate::model::connect::MeshService;
-use crate::model::variable::Items;
-use crate::model::{Access, Capability, Purpose};
-use crate::state::testing::uuid;
+use tumen_model::access::{Secret, TaskCaller};
+use tumen_model::acl::*;
+use tumen_model::connect::MeshService;
+use tumen_model::testing::uuid;
+use tumen_model::variable::Items;
+use tumen_model::{Access, Capability, Purpose};
 
 impl Cluster {
     pub(super) async fn secure() -> Self {
@@ -131,7 +131,7 @@ async fn the_first_token_is_created_once_or_after_a_reset() {
 
     let disk = &cluster.server.ctx.env.disk;
     disk.create_dir_all(path.parent().unwrap()).await.unwrap();
-    let written = crate::env::disk::replace(&**disk, &path, format!("{index}\n").into()).await;
+    let written = tumen_env::disk::replace(&**disk, &path, format!("{index}\n").into()).await;
     written.unwrap();
     let second = cluster
         .acl(&nobody, AclWrite::Bootstrap(None))
@@ -441,7 +441,7 @@ async fn a_client_works_for_its_own_node() {
         (&client, "nomad/jobs/web"),
         (&task(alloc.id, uuid(99)), "nomad/jobs/web"),
         (
-            &task(crate::model::AllocId(uuid(98)), node(1).secret),
+            &task(tumen_model::AllocId(uuid(98)), node(1).secret),
             "nomad/jobs/web",
         ),
     ] {

@@ -1,9 +1,9 @@
 //! Draining nodes: allocations migrate one by one, at the deadline all are stopped.
 
 use super::*;
-use crate::model::job::{DiskData, JobType};
-use crate::model::node::{DrainLimit, DrainSpec, DrainStatus};
-use crate::model::{Eligibility, Timestamp};
+use tumen_model::job::{DiskData, JobType};
+use tumen_model::node::{DrainLimit, DrainSpec, DrainStatus};
+use tumen_model::{Eligibility, Timestamp};
 
 fn drain(n: u128, limit: DrainLimit) -> Op {
     drain_with(n, limit, false)

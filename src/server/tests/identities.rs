@@ -2,10 +2,10 @@
 
 use super::access::policy;
 use super::*;
-use crate::model::Jwt;
-use crate::model::acl::{AclObjects, AclRead, AclWrite, PolicyWorkload};
-use crate::model::identity::{AUDIENCE, DEFAULT, Identity, IntroductionRequest, TokenRequest};
-use crate::model::variable::Items;
+use tumen_model::Jwt;
+use tumen_model::acl::{AclObjects, AclRead, AclWrite, PolicyWorkload};
+use tumen_model::identity::{AUDIENCE, DEFAULT, Identity, IntroductionRequest, TokenRequest};
+use tumen_model::variable::Items;
 
 /// A job whose tasks have these identities: names with their audiences.
 fn job_with(identities: &[(&str, &str)]) -> Job {

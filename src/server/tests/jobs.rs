@@ -195,7 +195,7 @@ async fn a_wrong_enforced_index_is_refused_with_the_text_that_clients_expect() {
 async fn a_retried_call_applies_once_and_gets_the_first_response() {
     let cluster = Cluster::boot().await;
     let call = Call {
-        request: RequestId(crate::state::testing::uuid(5)),
+        request: RequestId(tumen_model::testing::uuid(5)),
         timeout: WAIT,
         op: Op::RegisterJob(Box::new(registration(&job("web", 1)))),
         caller: Caller::Anonymous,

@@ -1,8 +1,8 @@
 //! Jobs that launch others. The simulated clock starts at 2030-01-01T00:00:00Z.
 
 use super::*;
-use crate::model::parameterized::{Parameterized, PayloadRule};
-use crate::model::{ChildCounts, JobType, Level, Periodic, Timestamp};
+use tumen_model::parameterized::{Parameterized, PayloadRule};
+use tumen_model::{ChildCounts, JobType, Level, Periodic, Timestamp};
 
 /// 2030-01-01T00:00:00Z, in seconds.
 const START: i64 = 1_893_456_000;

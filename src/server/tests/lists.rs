@@ -1,7 +1,7 @@
 //! Lists: the kept list of jobs, and parts of others.
 
 use super::*;
-use crate::rpc::api::{JobList, Part};
+use tumen_rpc::api::{JobList, Part};
 
 async fn jobs(cluster: &Cluster, namespace: Option<&str>) -> Arc<JobList> {
     let namespace = namespace.map(Into::into);

@@ -28,18 +28,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::testing::SingleNodeLog;
 use super::*;
-use crate::env::{Task, spawn, timeout};
-use crate::model::operation::*;
-use crate::model::{
+use tumen_env::{Task, spawn, timeout};
+use tumen_model::operation::*;
+use tumen_model::testing::{job, node};
+use tumen_model::{
     AllocClientStatus, AllocUpdate, Allocation, Caller, ClusterView, Deployment, DeploymentStatus,
     EvalStatus, EvalTrigger, Index, Job, JobKey, JobStatus, Node, NodeId, NodeStatus, RequestId,
     SmallMap,
 };
-use crate::rpc::api::{
-    Api, Body, Call, CallResponse, ClientAllocs, Op, Query, QueryResponse, Read,
-};
-use crate::state::testing::{job, node};
-use crate::state::{Key, Table};
+use tumen_rpc::api::{Api, Body, Call, CallResponse, ClientAllocs, Op, Query, QueryResponse, Read};
+use tumen_state::{Key, Table};
 
 const WAIT: Duration = Duration::from_secs(120);
 

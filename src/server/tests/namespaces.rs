@@ -1,12 +1,12 @@
 //! Namespaces: each has its own jobs and variables, and rules for them.
 
 use super::*;
-use crate::model::Namespace;
-use crate::model::namespace::{
+use tumen_model::Namespace;
+use tumen_model::namespace::{
     NamespaceCapabilities, NamespaceNodePools, NamespaceSpec, NamespaceWrite,
 };
-use crate::model::pool::NodePool;
-use crate::model::variable::Items;
+use tumen_model::pool::NodePool;
+use tumen_model::variable::Items;
 
 /// A cluster without servers of an older version.
 pub(super) async fn boot() -> Cluster {
@@ -135,7 +135,7 @@ async fn a_changed_namespace_keeps_its_create_index_and_outlives_a_snapshot() {
     let view = cluster.raft.store().snapshot();
     let found = view.namespace(&"team".into()).unwrap();
     assert!(found.create_index < found.modify_index);
-    let restored = crate::state::State::restore(&view.dump()).unwrap();
+    let restored = tumen_state::State::restore(&view.dump()).unwrap();
     let all = restored.snapshot().namespaces();
     assert_eq!(all, view.namespaces());
     let shown = all.iter().map(|one| (one.name.as_str(), &*one.description));

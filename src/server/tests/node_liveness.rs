@@ -2,14 +2,15 @@
 
 use std::net::SocketAddr;
 
-use crate::env::Listener;
-use crate::env::sim::SimWorld;
-use crate::gossip::{self, Gossip, Keyring};
-use crate::model::{Member, MemberRecord, MemberStatus, Members};
-use crate::rpc::{ClusterToken, Pool, Services, serve};
-use crate::server::leader::heartbeat::{HEARTBEAT_TIMEOUT, OpenPoll};
-use crate::server::leader::node_liveness::MASS_FAILURE_DELAY;
-use crate::server::{GracePeriods, NodeProber};
+use crate::leader::heartbeat::{HEARTBEAT_TIMEOUT, OpenPoll};
+use crate::leader::node_liveness::MASS_FAILURE_DELAY;
+use crate::{GracePeriods, NodeProber};
+use tumen_env::Listener;
+use tumen_env::sim::SimWorld;
+use tumen_gossip as gossip;
+use tumen_gossip::{Gossip, Keyring};
+use tumen_model::{Member, MemberRecord, MemberStatus, Members};
+use tumen_rpc::{ClusterToken, Pool, Services, serve};
 
 use super::*;
 

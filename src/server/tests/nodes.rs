@@ -1,7 +1,7 @@
 //! Nodes and their clients: polling, missed heartbeats, secrets, leadership changes.
 
 use super::*;
-use crate::model::node::{GOSSIP_TRANSPORT_ATTRIBUTE, GossipTransport};
+use tumen_model::node::{GOSSIP_TRANSPORT_ATTRIBUTE, GossipTransport};
 
 /// No timer delays the path from registering a job to the response of the client's blocking query.
 #[tokio::test(start_paused = true)]
@@ -73,7 +73,7 @@ async fn a_node_that_misses_heartbeats_is_down_and_its_allocations_are_replaced(
     // The first client never polls again; the second node gets the replacement.
     cluster.client(2).await;
     let down = |view: &Snapshot| {
-        let node = view.node(NodeId(crate::state::testing::uuid(1)))?;
+        let node = view.node(NodeId(tumen_model::testing::uuid(1)))?;
         (node.status == NodeStatus::Down).then_some(node)
     };
     let gone = cluster.until("down", down).await;
@@ -149,7 +149,7 @@ async fn a_wrong_node_secret_is_denied() {
     let forged = Op::UpdateAllocs(
         NodeCredentials {
             node: node.id,
-            secret: crate::state::testing::uuid(4),
+            secret: tumen_model::testing::uuid(4),
         },
         Arc::default(),
     );
@@ -185,7 +185,7 @@ async fn a_deposed_leader_refuses_updates_of_unknown_allocations() {
     cluster.op(register).await.unwrap();
     cluster.raft.lead(false); // The leader tasks still run.
     let placed_elsewhere = AllocUpdate {
-        id: crate::model::AllocId(crate::state::testing::uuid(9)),
+        id: tumen_model::AllocId(tumen_model::testing::uuid(9)),
         client_status: AllocClientStatus::Complete,
         client_description: String::new(),
         task_states: Default::default(),
@@ -208,7 +208,7 @@ async fn services_of_a_collected_allocation_are_ignored() {
     let collected = Op::SetServices(
         credentials(&node),
         SetServices {
-            alloc: crate::model::AllocId(crate::state::testing::uuid(9)),
+            alloc: tumen_model::AllocId(tumen_model::testing::uuid(9)),
             services: Vec::new(),
         },
     );
@@ -264,7 +264,7 @@ async fn an_ineligible_node_gets_no_allocations() {
             eligibility,
         })
     };
-    use crate::model::Eligibility::{Eligible, Ineligible};
+    use tumen_model::Eligibility::{Eligible, Ineligible};
     cluster.op(set(Ineligible)).await.unwrap();
     cluster.register(&job("web", 1)).await.unwrap();
     let blocked = |view: &Snapshot| {

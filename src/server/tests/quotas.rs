@@ -2,9 +2,9 @@
 
 use super::namespaces::{boot, in_team, put, team};
 use super::*;
-use crate::model::namespace::{NamespaceSpec, NamespaceWrite};
-use crate::model::quota::{Quota, QuotaAmounts};
-use crate::model::why::{Subject, Why};
+use tumen_model::namespace::{NamespaceSpec, NamespaceWrite};
+use tumen_model::quota::{Quota, QuotaAmounts};
+use tumen_model::why::{Subject, Why};
 
 /// Limits the memory.
 fn quota(memory_mb: i64) -> Op {

@@ -2,9 +2,9 @@
 
 use super::drain::{drain_with, until_drained};
 use super::*;
-use crate::model::job::JobType;
-use crate::model::node::DrainLimit;
-use crate::state::Snapshot;
+use tumen_model::job::JobType;
+use tumen_model::node::DrainLimit;
+use tumen_state::Snapshot;
 
 fn system(kind: JobType) -> Job {
     let mut job = job("web", 1);

@@ -2,9 +2,9 @@
 
 use super::snapshots::{restore, save};
 use super::*;
-use crate::model::member_name::REMOVED;
-use crate::model::trust::{AUTHORITIES, GOSSIP_KEYS, Trust};
-use crate::model::variable::Items;
+use tumen_model::member_name::REMOVED;
+use tumen_model::trust::{AUTHORITIES, GOSSIP_KEYS, Trust};
+use tumen_model::variable::Items;
 
 fn change(path: &str, change: VariableWrite, cas: Option<Index>) -> Op {
     Op::WriteVariable(Box::new(WriteVariable {

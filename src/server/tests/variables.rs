@@ -1,9 +1,9 @@
 //! Variables: encrypted in the state, watched one by one.
 
 use super::*;
-use crate::model::root_key::RootKeyState;
-use crate::model::variable::Items;
-use crate::model::{Level, Variable};
+use tumen_model::root_key::RootKeyState;
+use tumen_model::variable::Items;
+use tumen_model::{Level, Variable};
 
 fn items(pairs: &[(&str, &str)]) -> Items {
     let owned = |(key, value): &(&str, &str)| (key.to_string(), value.to_string());

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::system_jobs::boot;
 use super::*;
-use crate::model::volume::{CreatedVolume, HostVolume, VolumeClaim, VolumeRequest};
-use crate::model::{AllocId, Eligibility};
+use tumen_model::volume::{CreatedVolume, HostVolume, VolumeClaim, VolumeRequest};
+use tumen_model::{AllocId, Eligibility};
 
 /// A node with a volume `data` of its own.
 fn with_volume(n: u128) -> Node {

@@ -1,12 +1,12 @@
 //! Access control: tokens, policies, roles, and how users sign in.
 
 use super::{ApplyResult, Txn};
-use crate::model::Index;
-use crate::model::acl::{AclObjects, AclPolicy, AclRole, AclToken};
-use crate::model::sign_in::{AuthMethod, BindingRule, SignInObjects};
-use crate::state::acl_command::{AclChange, AclGarbage};
-use crate::state::command::{ChangeError, ChangeResult};
-use crate::state::key::{Key, Table};
+use crate::acl_command::{AclChange, AclGarbage};
+use crate::command::{ChangeError, ChangeResult};
+use crate::key::{Key, Table};
+use tumen_model::Index;
+use tumen_model::acl::{AclObjects, AclPolicy, AclRole, AclToken};
+use tumen_model::sign_in::{AuthMethod, BindingRule, SignInObjects};
 
 fn refuse(text: String) -> ApplyResult {
     Err(ChangeError::Acl(text))

@@ -1,15 +1,15 @@
 //! Allocations: updates of clients, desired transitions, services.
 
 use super::{ApplyResult, Txn};
-use crate::model::failpoints::Failpoint;
-use crate::model::operation::{DeleteService, SetServices};
-use crate::model::{
+use crate::command::{ChangeError, ChangeResult};
+use crate::key::Key;
+use crate::tables::service::ServiceKey;
+use tumen_model::failpoints::Failpoint;
+use tumen_model::operation::{DeleteService, SetServices};
+use tumen_model::{
     AllocClientStatus, AllocId, AllocUpdate, Allocation, DeploymentHealth, DesiredTransition,
     Evaluation, NodeId, NodeStatus, ServiceRegistration,
 };
-use crate::state::command::{ChangeError, ChangeResult};
-use crate::state::key::Key;
-use crate::state::tables::service::ServiceKey;
 
 impl Txn<'_> {
     /// Applies the updates of clients. Allocations that were deleted meanwhile are skipped.
@@ -55,7 +55,7 @@ impl Txn<'_> {
         &self,
         alloc: &mut Allocation,
         healthy: bool,
-        time: crate::model::Timestamp,
+        time: tumen_model::Timestamp,
     ) {
         let before = alloc.deployment_health.unwrap_or_default();
         if before.healthy == Some(healthy) {
@@ -164,7 +164,7 @@ impl Txn<'_> {
     }
 
     fn touch_service(&mut self, service: &ServiceRegistration) {
-        let job = crate::model::JobKey {
+        let job = tumen_model::JobKey {
             namespace: service.namespace.clone(),
             id: service.job_id.clone(),
         };

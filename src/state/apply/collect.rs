@@ -1,9 +1,9 @@
 //! Garbage collection: deletes objects and their keys.
 
 use super::Txn;
-use crate::model::AllocId;
-use crate::state::command::{ChangeResult, Garbage};
-use crate::state::key::Key;
+use crate::command::{ChangeResult, Garbage};
+use crate::key::Key;
+use tumen_model::AllocId;
 
 impl Txn<'_> {
     /// Deletes objects. Their keys lose their own index; the index of their table is used instead.

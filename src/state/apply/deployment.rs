@@ -1,14 +1,14 @@
 //! Deployments: counters, health, promotion, status.
 
 use super::{ApplyResult, Txn};
-use crate::model::deployment::description;
-use crate::model::operation::{PromoteDeployment, SetDeploymentHealth, SetJobStability};
-use crate::model::plan::DeploymentUpdate;
-use crate::model::{
+use crate::command::ChangeError;
+use crate::key::Key;
+use tumen_model::deployment::description;
+use tumen_model::operation::{PromoteDeployment, SetDeploymentHealth, SetJobStability};
+use tumen_model::plan::DeploymentUpdate;
+use tumen_model::{
     Allocation, Deployment, DeploymentHealth, DeploymentStatus, Evaluation, Job, Timestamp,
 };
-use crate::state::command::ChangeError;
-use crate::state::key::Key;
 
 impl Txn<'_> {
     /// Updates the counters of a deployment after a change of one of its allocations.

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{ApplyResult, Txn};
-use crate::model::job::JobSubmission;
-use crate::model::operation::{DeregisterJob, SetJobStability};
-use crate::model::{Evaluation, Job, JobKey, JobStatus, SmallMap, Timestamp};
-use crate::state::command::{ChangeError, ChangeResult, JobRegistration};
-use crate::state::tables::job::JobRow;
+use crate::command::{ChangeError, ChangeResult, JobRegistration};
+use crate::tables::job::JobRow;
+use tumen_model::job::JobSubmission;
+use tumen_model::operation::{DeregisterJob, SetJobStability};
+use tumen_model::{Evaluation, Job, JobKey, JobStatus, SmallMap, Timestamp};
 
 impl Txn<'_> {
     /// Stores a job and its evaluation. Registering the same spec again changes nothing about the

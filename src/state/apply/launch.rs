@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::{ApplyResult, Txn};
-use crate::model::child_job::{self, Dispatched};
-use crate::model::failpoints::Failpoint;
-use crate::model::{EvalId, EvalTrigger, Evaluation, Job, JobId, JobKey, Timestamp};
-use crate::state::command::{ChangeError, ChangeResult, LaunchPeriodicJob, NewDispatch};
+use crate::command::{ChangeError, ChangeResult, LaunchPeriodicJob, NewDispatch};
+use tumen_model::child_job::{self, Dispatched};
+use tumen_model::failpoints::Failpoint;
+use tumen_model::{EvalId, EvalTrigger, Evaluation, Job, JobId, JobKey, Timestamp};
 
 const SECOND: i64 = 1_000_000_000;
 

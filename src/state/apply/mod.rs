@@ -29,10 +29,10 @@ use super::command::{Change, ChangeError, ChangeResult, Command};
 use super::key::{Key, Table};
 use super::tables::Tables;
 use super::tables::job::JobRow;
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::operation::SetConfig;
-use crate::model::view::SchedulerConfig;
-use crate::model::{
+use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::operation::SetConfig;
+use tumen_model::view::SchedulerConfig;
+use tumen_model::{
     Allocation, Deployment, EvalId, EvalStatus, Evaluation, Index, Job, JobKey, JobStatus, JobType,
     Node, Timestamp,
 };
@@ -294,7 +294,7 @@ impl Txn<'_> {
     }
 
     /// Records that capacity may have become free on a node.
-    fn capacity_freed(&mut self, node: crate::model::NodeId) {
+    fn capacity_freed(&mut self, node: tumen_model::NodeId) {
         if let Some(node) = self.t.nodes.get(node) {
             let class = node.computed_class.clone();
             self.t.capacity.insert(class, self.index);

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::{ApplyResult, Txn};
-use crate::model::namespace::{NamespaceSpec, NamespaceWrite};
-use crate::model::quota::Quota;
-use crate::model::validation_error::multierror;
-use crate::model::{Allocation, JobStatus, Namespace};
-use crate::state::command::{ChangeError, ChangeResult};
-use crate::state::key::{Key, Table};
-use crate::state::tables::quota_class;
+use crate::command::{ChangeError, ChangeResult};
+use crate::key::{Key, Table};
+use crate::tables::quota_class;
+use tumen_model::namespace::{NamespaceSpec, NamespaceWrite};
+use tumen_model::quota::Quota;
+use tumen_model::validation_error::multierror;
+use tumen_model::{Allocation, JobStatus, Namespace};
 
 impl Txn<'_> {
     pub(super) fn change_namespace(&mut self, change: &NamespaceWrite) -> ApplyResult {

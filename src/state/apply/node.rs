@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::{ApplyResult, Txn};
-use crate::model::failpoints::Failpoint;
-use crate::model::node::{GossipTransport, LastDrain, NODE_EVENTS_MAX, NodeEvent};
-use crate::model::operation::SetNodeEligibility;
-use crate::model::{
+use crate::command::{ChangeError, ChangeResult, SetNodeDrain, SetNodeStatus};
+use tumen_model::failpoints::Failpoint;
+use tumen_model::node::{GossipTransport, LastDrain, NODE_EVENTS_MAX, NodeEvent};
+use tumen_model::operation::SetNodeEligibility;
+use tumen_model::{
     AllocClientStatus, Allocation, Eligibility, Evaluation, Node, NodeId, NodeStatus,
 };
-use crate::state::command::{ChangeError, ChangeResult, SetNodeDrain, SetNodeStatus};
 
 fn gossip_message(reach: GossipTransport) -> &'static str {
     match reach {

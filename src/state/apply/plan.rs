@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use super::Txn;
 use super::node::mark_unreported;
-use crate::model::plan::{PlanResult, PlannedStop};
-use crate::model::verify_plan;
-use crate::model::{
+use crate::command::ChangeResult;
+use crate::snapshot::Snapshot;
+use tumen_model::plan::{PlanResult, PlannedStop};
+use tumen_model::verify_plan;
+use tumen_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, Evaluation, Job, Node, Plan,
 };
-use crate::state::command::ChangeResult;
-use crate::state::snapshot::Snapshot;
 
 impl Txn<'_> {
     /// Verifies a plan on exactly the state that it is applied to, and applies what fits.

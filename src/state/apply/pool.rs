@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::{ApplyResult, Txn};
-use crate::model::pool::{self, NodePool};
-use crate::model::{Job, JobStatus};
-use crate::state::command::{ChangeError, ChangeResult};
-use crate::state::key::{Key, Table};
+use crate::command::{ChangeError, ChangeResult};
+use crate::key::{Key, Table};
+use tumen_model::pool::{self, NodePool};
+use tumen_model::{Job, JobStatus};
 
 impl Txn<'_> {
     pub(super) fn upsert_pool(&mut self, pool: &NodePool) -> ApplyResult {

@@ -4,11 +4,11 @@
 //! whose policy was deleted since.
 
 use super::{ApplyResult, Txn};
-use crate::model::Index;
-use crate::model::replication::Replicated;
-use crate::state::acl_command::AclGarbage;
-use crate::state::command::ChangeResult;
-use crate::state::key::{Key, Table};
+use crate::acl_command::AclGarbage;
+use crate::command::ChangeResult;
+use crate::key::{Key, Table};
+use tumen_model::Index;
+use tumen_model::replication::Replicated;
 
 impl Txn<'_> {
     pub(super) fn replicate(&mut self, put: &Replicated, delete: &AclGarbage) -> ApplyResult {

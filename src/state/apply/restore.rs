@@ -10,15 +10,15 @@ use sha2::{Digest, Sha256};
 
 use super::deployment::extend_deadlines;
 use super::{ApplyResult, Txn};
-use crate::model::operation::SnapshotChunk;
-use crate::model::trust;
-use crate::model::{Allocation, Deployment, Level, Node, NodeStatus};
-use crate::state::command::{ChangeError, ChangeResult};
-use crate::state::dump;
-use crate::state::key::{Key, Table};
-use crate::state::tables::Tables;
-use crate::state::tables::restore_upload::RestoreUpload;
-use crate::state::tables::variable::StoredVariable;
+use crate::command::{ChangeError, ChangeResult};
+use crate::dump;
+use crate::key::{Key, Table};
+use crate::tables::Tables;
+use crate::tables::restore_upload::RestoreUpload;
+use crate::tables::variable::StoredVariable;
+use tumen_model::operation::SnapshotChunk;
+use tumen_model::trust;
+use tumen_model::{Allocation, Deployment, Level, Node, NodeStatus};
 
 impl Txn<'_> {
     /// Stores a piece of the snapshot until the rest is uploaded.

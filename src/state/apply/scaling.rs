@@ -1,10 +1,10 @@
 //! Scaling events and version tags.
 
 use super::{ApplyResult, Txn};
-use crate::model::operation::SetVersionTag;
-use crate::model::scaling::{EVENTS_MAX, ScalingEvent};
-use crate::model::version_tag::VersionTag;
-use crate::state::command::{ChangeError, ChangeResult, JobScaling};
+use crate::command::{ChangeError, ChangeResult, JobScaling};
+use tumen_model::operation::SetVersionTag;
+use tumen_model::scaling::{EVENTS_MAX, ScalingEvent};
+use tumen_model::version_tag::VersionTag;
 
 impl Txn<'_> {
     /// Registers the job with its new count, if there is one, and records the event.

@@ -1,16 +1,14 @@
 //! Variables and the metadata of root keys.
 
 use super::{ApplyResult, Txn};
-use crate::model::failpoints::Failpoint;
-use crate::model::root_key::{RootKeyMeta, RootKeyState};
-use crate::model::variable::{SealedItems, VariableLock, directories};
-use crate::model::{Timestamp, VariableMeta};
-use crate::state::command::{ChangeError, ChangeResult};
-use crate::state::key::{Key, Table};
-use crate::state::tables::variable::StoredVariable;
-use crate::state::variable_command::{
-    ReencryptedItems, RootKeyChange, VariableAction, VariableChange,
-};
+use crate::command::{ChangeError, ChangeResult};
+use crate::key::{Key, Table};
+use crate::tables::variable::StoredVariable;
+use crate::variable_command::{ReencryptedItems, RootKeyChange, VariableAction, VariableChange};
+use tumen_model::failpoints::Failpoint;
+use tumen_model::root_key::{RootKeyMeta, RootKeyState};
+use tumen_model::variable::{SealedItems, VariableLock, directories};
+use tumen_model::{Timestamp, VariableMeta};
 
 const DONE: ChangeResult = ChangeResult::Done { evals: Vec::new() };
 
@@ -106,7 +104,7 @@ impl Txn<'_> {
         })
     }
 
-    fn touch_variable(&mut self, namespace: &crate::model::Namespace, path: &str) {
+    fn touch_variable(&mut self, namespace: &tumen_model::Namespace, path: &str) {
         for dir in directories(path) {
             self.touch(Key::VariableDir(namespace.clone(), dir.to_string()));
         }

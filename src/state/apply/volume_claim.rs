@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::{ApplyResult, Txn};
-use crate::model::operation::DeleteVolumeClaim;
-use crate::model::volume::VolumeClaim;
-use crate::model::{Allocation, JobKey, NodeId};
-use crate::state::command::{ChangeError, ChangeResult};
-use crate::state::key::{Key, Table};
-use crate::state::tables::job::JobRow;
+use crate::command::{ChangeError, ChangeResult};
+use crate::key::{Key, Table};
+use crate::tables::job::JobRow;
+use tumen_model::operation::DeleteVolumeClaim;
+use tumen_model::volume::VolumeClaim;
+use tumen_model::{Allocation, JobKey, NodeId};
 
 impl Txn<'_> {
     /// Binds the sticky volumes of a new allocation to its name. A system job needs no claims: it

@@ -6,10 +6,10 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::model::Index;
-use crate::model::access::Secret;
-use crate::model::acl::{AclPolicy, AclRole, AclToken, OneTimeToken};
-use crate::model::sign_in::{AuthMethod, BindingRule};
+use tumen_model::Index;
+use tumen_model::access::Secret;
+use tumen_model::acl::{AclPolicy, AclRole, AclToken, OneTimeToken};
+use tumen_model::sign_in::{AuthMethod, BindingRule};
 
 /// Everything about access control.
 #[derive(Clone, Default)]
@@ -27,7 +27,7 @@ pub struct AclTables {
 
 /// The rows of [`AclTables`] in a dump.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::state) struct StoredAcl {
+pub(crate) struct StoredAcl {
     pub tokens: Vec<AclToken>,
     pub policies: Vec<AclPolicy>,
     pub roles: Vec<AclRole>,
@@ -99,60 +99,60 @@ impl AclTables {
         self.binding_rules.values()
     }
 
-    pub(in crate::state) fn put_token(&mut self, token: AclToken) {
+    pub(crate) fn put_token(&mut self, token: AclToken) {
         self.remove_token(token.accessor);
         self.by_secret.insert(token.secret, token.accessor);
         self.tokens.insert(token.accessor, Arc::new(token));
     }
 
-    pub(in crate::state) fn remove_token(&mut self, accessor: Uuid) {
+    pub(crate) fn remove_token(&mut self, accessor: Uuid) {
         if let Some(token) = self.tokens.remove(&accessor) {
             self.by_secret.remove(&token.secret);
         }
     }
 
-    pub(in crate::state) fn put_policy(&mut self, policy: AclPolicy) {
+    pub(crate) fn put_policy(&mut self, policy: AclPolicy) {
         self.policies.insert(policy.name.clone(), Arc::new(policy));
     }
 
-    pub(in crate::state) fn remove_policy(&mut self, name: &str) {
+    pub(crate) fn remove_policy(&mut self, name: &str) {
         self.policies.remove(name);
     }
 
-    pub(in crate::state) fn put_role(&mut self, role: AclRole) {
+    pub(crate) fn put_role(&mut self, role: AclRole) {
         self.roles.insert(role.id, Arc::new(role));
     }
 
-    pub(in crate::state) fn remove_role(&mut self, id: Uuid) {
+    pub(crate) fn remove_role(&mut self, id: Uuid) {
         self.roles.remove(&id);
     }
 
-    pub(in crate::state) fn put_one_time(&mut self, token: OneTimeToken) {
+    pub(crate) fn put_one_time(&mut self, token: OneTimeToken) {
         self.one_time.insert(token.secret, token);
     }
 
-    pub(in crate::state) fn remove_one_time(&mut self, secret: Secret) -> Option<OneTimeToken> {
+    pub(crate) fn remove_one_time(&mut self, secret: Secret) -> Option<OneTimeToken> {
         self.one_time.remove(&secret)
     }
 
-    pub(in crate::state) fn put_auth_method(&mut self, method: AuthMethod) {
+    pub(crate) fn put_auth_method(&mut self, method: AuthMethod) {
         self.auth_methods
             .insert(method.name.clone(), Arc::new(method));
     }
 
-    pub(in crate::state) fn remove_auth_method(&mut self, name: &str) {
+    pub(crate) fn remove_auth_method(&mut self, name: &str) {
         self.auth_methods.remove(name);
     }
 
-    pub(in crate::state) fn put_binding_rule(&mut self, rule: BindingRule) {
+    pub(crate) fn put_binding_rule(&mut self, rule: BindingRule) {
         self.binding_rules.insert(rule.id, Arc::new(rule));
     }
 
-    pub(in crate::state) fn remove_binding_rule(&mut self, id: Uuid) {
+    pub(crate) fn remove_binding_rule(&mut self, id: Uuid) {
         self.binding_rules.remove(&id);
     }
 
-    pub(in crate::state) fn stored(&self) -> StoredAcl {
+    pub(crate) fn stored(&self) -> StoredAcl {
         StoredAcl {
             tokens: self.tokens().map(|t| (**t).clone()).collect(),
             policies: self.policies().map(|p| (**p).clone()).collect(),

@@ -7,15 +7,15 @@ use imbl::{OrdMap, OrdSet};
 
 use super::by_age::ByAge;
 use super::{move_count, relink};
-use crate::model::quota::QuotaAmounts;
-use crate::model::resources::Amounts;
-use crate::model::{
+use tumen_model::quota::QuotaAmounts;
+use tumen_model::resources::Amounts;
+use tumen_model::{
     AllocId, Allocation, DeploymentId, EvalId, Index, JobKey, Namespace, NodeId, NodeUsage,
 };
 
 /// Allocations by id.
 #[derive(Clone, Default)]
-pub(in crate::state) struct Allocs {
+pub(crate) struct Allocs {
     rows: OrdMap<AllocId, Arc<Allocation>>,
     by_age: ByAge<AllocId>,
     by_job: OrdMap<JobKey, OrdSet<AllocId>>,

@@ -2,7 +2,7 @@
 
 use imbl::OrdSet;
 
-use crate::model::Index;
+use tumen_model::Index;
 
 /// The ids of a table's rows by create index.
 #[derive(Clone, PartialEq)]

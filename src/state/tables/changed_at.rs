@@ -2,8 +2,8 @@
 
 use imbl::OrdMap;
 
-use crate::model::{AllocId, DeploymentId, EvalId, Index, JobKey, NodeId};
-use crate::state::key::Key;
+use crate::key::Key;
+use tumen_model::{AllocId, DeploymentId, EvalId, Index, JobKey, NodeId};
 
 pub type JobIndexes = [Index; 5];
 type NodeIndexes = [Index; 3];
@@ -28,7 +28,7 @@ const DEPLOYMENT: [fn(DeploymentId) -> Key; 2] = [Key::Deployment, Key::Deployme
 /// The keys of one object are together, because most commands change several of them, and each entry
 /// that changes costs a copy of its neighbours.
 #[derive(Clone, Default)]
-pub(in crate::state) struct ChangedAt {
+pub(crate) struct ChangedAt {
     jobs: OrdMap<JobKey, JobIndexes>,
     nodes: OrdMap<NodeId, NodeIndexes>,
     allocs: OrdMap<AllocId, [Index; 2]>,
@@ -163,8 +163,8 @@ fn rows<K: Ord + Clone, const N: usize>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::key::Table;
-    use crate::state::testing::uuid;
+    use crate::key::Table;
+    use tumen_model::testing::uuid;
 
     #[test]
     fn every_key_has_its_own_index_and_rows_are_sorted() {

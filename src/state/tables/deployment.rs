@@ -5,11 +5,11 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use super::{link, unlink};
-use crate::model::{Deployment, DeploymentId, JobKey};
+use tumen_model::{Deployment, DeploymentId, JobKey};
 
 /// Deployments by id.
 #[derive(Clone, Default)]
-pub(in crate::state) struct Deployments {
+pub(crate) struct Deployments {
     rows: OrdMap<DeploymentId, Arc<Deployment>>,
     by_job: OrdMap<JobKey, OrdSet<DeploymentId>>,
     active: OrdSet<DeploymentId>,

@@ -6,11 +6,11 @@ use imbl::{OrdMap, OrdSet};
 
 use super::by_age::ByAge;
 use super::{count, link, unlink};
-use crate::model::{EvalId, EvalStatus, Evaluation, Index, JobKey};
+use tumen_model::{EvalId, EvalStatus, Evaluation, Index, JobKey};
 
 /// Evaluations by id.
 #[derive(Clone, Default)]
-pub(in crate::state) struct Evals {
+pub(crate) struct Evals {
     rows: OrdMap<EvalId, Arc<Evaluation>>,
     by_age: ByAge<EvalId>,
     by_job: OrdMap<JobKey, OrdSet<EvalId>>,

@@ -7,18 +7,18 @@ use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::model::job::JobSubmission;
-use crate::model::level::Since;
-use crate::model::scaling::ScalingEvent;
-use crate::model::volume::VolumeClaim;
-use crate::model::{ChildCounts, Job, JobKey, SmallMap, Timestamp};
+use tumen_model::job::JobSubmission;
+use tumen_model::level::Since;
+use tumen_model::scaling::ScalingEvent;
+use tumen_model::volume::VolumeClaim;
+use tumen_model::{ChildCounts, Job, JobKey, SmallMap, Timestamp};
 
 /// How many versions of a job are kept.
 pub const VERSIONS_MAX: usize = 6;
 
 /// Jobs by key.
 #[derive(Clone, Default)]
-pub(in crate::state) struct Jobs {
+pub(crate) struct Jobs {
     rows: OrdMap<JobKey, Row>,
     /// The jobs with an active schedule.
     scheduled: OrdSet<JobKey>,
@@ -198,8 +198,8 @@ impl Jobs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::VersionTag;
-    use crate::state::testing::job;
+    use tumen_model::VersionTag;
+    use tumen_model::testing::job;
 
     #[test]
     fn tagged_versions_are_kept_beside_six_others() {

@@ -21,9 +21,9 @@ use imbl::{OrdMap, OrdSet};
 use uuid::Uuid;
 
 use super::key::{Key, Table};
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::view::SchedulerConfig;
-use crate::model::{Allocation, Index, Level, Namespace, Timestamp};
+use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::view::SchedulerConfig;
+use tumen_model::{Allocation, Index, Level, Namespace, Timestamp};
 
 /// The complete state.
 #[derive(Clone, Default)]

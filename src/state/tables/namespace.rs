@@ -2,13 +2,13 @@
 
 use imbl::OrdMap;
 
-use crate::model::Namespace;
-use crate::model::namespace::NamespaceSpec;
-use crate::model::quota::Quota;
+use tumen_model::Namespace;
+use tumen_model::namespace::NamespaceSpec;
+use tumen_model::quota::Quota;
 
 /// Namespaces and quotas by name.
 #[derive(Clone, Default)]
-pub(in crate::state) struct Namespaces {
+pub(crate) struct Namespaces {
     rows: OrdMap<Namespace, NamespaceSpec>,
     quotas: OrdMap<String, Quota>,
 }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use crate::model::{Node, NodeId};
+use tumen_model::{Node, NodeId};
 
 /// Nodes by id.
 #[derive(Clone, Default)]
-pub(in crate::state) struct Nodes {
+pub(crate) struct Nodes {
     rows: OrdMap<NodeId, Arc<Node>>,
 }
 

@@ -2,11 +2,11 @@
 
 use imbl::OrdMap;
 
-use crate::model::pool::NodePool;
+use tumen_model::pool::NodePool;
 
 /// Node pools by name.
 #[derive(Clone, Default)]
-pub(in crate::state) struct Pools {
+pub(crate) struct Pools {
     rows: OrdMap<String, NodePool>,
 }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Index, RequestId, Timestamp};
-use crate::state::command::ChangeResult;
+use crate::command::ChangeResult;
+use tumen_model::{Index, RequestId, Timestamp};
 
 /// How long a result is kept, in command time.
 pub const RETENTION: Duration = Duration::from_secs(600);
@@ -25,7 +25,7 @@ pub struct CompletedRequest {
 
 /// Recent requests.
 #[derive(Clone, Default)]
-pub(in crate::state) struct Requests {
+pub(crate) struct Requests {
     by_id: OrdMap<RequestId, Index>,
     by_index: OrdMap<Index, Arc<CompletedRequest>>,
 }

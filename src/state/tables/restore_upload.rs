@@ -6,14 +6,14 @@ use bytes::Bytes;
 use imbl::Vector;
 use serde::{Deserialize, Serialize};
 
-use crate::model::Timestamp;
+use tumen_model::Timestamp;
 
 /// How long the next piece may take, in command time, before the upload is dropped.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The pieces that were uploaded so far.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::state) struct RestoreUpload {
+pub(crate) struct RestoreUpload {
     /// The SHA-256 of the complete snapshot.
     pub digest: [u8; 32],
     pieces: Vector<Bytes>,

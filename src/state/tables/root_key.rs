@@ -3,12 +3,12 @@
 use imbl::OrdMap;
 use uuid::Uuid;
 
-use crate::model::Index;
-use crate::model::root_key::{RootKeyMeta, RootKeyState};
+use tumen_model::Index;
+use tumen_model::root_key::{RootKeyMeta, RootKeyState};
 
 /// Root keys by id.
 #[derive(Clone, Default)]
-pub(in crate::state) struct RootKeys {
+pub(crate) struct RootKeys {
     rows: OrdMap<Uuid, RootKeyMeta>,
 }
 

@@ -3,14 +3,14 @@
 use imbl::{OrdMap, OrdSet};
 
 use super::{link, unlink};
-use crate::model::{AllocId, JobKey, Namespace, ServiceRegistration};
+use tumen_model::{AllocId, JobKey, Namespace, ServiceRegistration};
 
 /// Namespace and id of a registration.
-pub(in crate::state) type ServiceKey = (Namespace, String);
+pub(crate) type ServiceKey = (Namespace, String);
 
 /// Registrations by namespace and id.
 #[derive(Clone, Default)]
-pub(in crate::state) struct Services {
+pub(crate) struct Services {
     rows: OrdMap<ServiceKey, ServiceRegistration>,
     by_alloc: OrdMap<AllocId, OrdSet<ServiceKey>>,
     by_name: OrdMap<(Namespace, String), OrdSet<ServiceKey>>,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::model::variable::SealedItems;
-use crate::model::{Namespace, Timestamp, VariableMeta};
+use tumen_model::variable::SealedItems;
+use tumen_model::{Namespace, Timestamp, VariableMeta};
 
 /// Namespace and path of a variable.
 pub type VariableKey = (Namespace, String);
@@ -28,7 +28,7 @@ impl StoredVariable {
 
 /// All variables.
 #[derive(Clone, Default)]
-pub(in crate::state) struct Variables {
+pub(crate) struct Variables {
     rows: OrdMap<VariableKey, Arc<StoredVariable>>,
     locked: OrdSet<VariableKey>,
 }

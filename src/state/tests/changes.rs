@@ -5,11 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::*;
-use crate::model::Eligibility;
-use crate::model::autopilot::AutopilotConfig;
-use crate::model::node::{Drain, DrainStatus, NodeEvent};
-use crate::model::pool::NodePool;
-use crate::model::view::SchedulerConfig;
+use tumen_model::Eligibility;
+use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::node::{Drain, DrainStatus, NodeEvent};
+use tumen_model::pool::NodePool;
+use tumen_model::view::SchedulerConfig;
 
 fn event() -> NodeEvent {
     NodeEvent {
@@ -74,8 +74,8 @@ fn changes() -> Vec<Change> {
             drain: Some(Drain {
                 deadline: Timestamp(7),
                 started_at: Timestamp(8),
-                spec: crate::model::node::DrainSpec {
-                    limit: crate::model::node::DrainLimit::After(Duration::from_secs(60)),
+                spec: tumen_model::node::DrainSpec {
+                    limit: tumen_model::node::DrainLimit::After(Duration::from_secs(60)),
                     ignore_system_jobs: true,
                 },
             }),

@@ -1,9 +1,9 @@
 //! Quotas: plans that were made at once never exceed one together.
 
 use super::*;
-use crate::model::namespace::{NamespaceSpec, NamespaceWrite};
-use crate::model::quota::{Quota, QuotaAmounts};
-use crate::model::{Level, Namespace};
+use tumen_model::namespace::{NamespaceSpec, NamespaceWrite};
+use tumen_model::quota::{Quota, QuotaAmounts};
+use tumen_model::{Level, Namespace};
 
 /// A command of a cluster that has quotas.
 fn now(change: Change) -> Command {

@@ -7,9 +7,9 @@ use futures_util::FutureExt;
 use sha2::{Digest, Sha256};
 
 use super::*;
-use crate::model::{Level, NodeStatus};
-use crate::state::key::Table;
-use crate::state::testing::deployment;
+use crate::key::Table;
+use tumen_model::testing::deployment;
+use tumen_model::{Level, NodeStatus};
 
 const MINUTE: i64 = 60 * 1_000_000_000;
 

@@ -10,7 +10,7 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use crate::testnet::signals::Signals;
+use crate::signals::Signals;
 
 /// Settings that the service reads from its environment.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::env::archive::{dir_header, file_header};
-use crate::testnet::program::{SELF_EXE, libraries};
+use crate::program::{SELF_EXE, libraries};
+use tumen_env::archive::{dir_header, file_header};
 
 /// Path of the program in the image.
 pub const PROGRAM: &str = "/tumen";

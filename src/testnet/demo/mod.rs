@@ -21,9 +21,10 @@ use super::process::ProcessIdentity;
 use super::registry::{Record, Registry, RegistryError};
 use super::topology::{Driver, Topology, TopologyError};
 use super::up::{Starter, UpError};
-use crate::client::driver::docker;
-use crate::http::dto::jobs::JobRegisterRequest;
-use crate::jobspec::{self, NoHostAccess, Source, Variables};
+use tumen_drivers::docker;
+use tumen_dto::jobs::JobRegisterRequest;
+use tumen_jobspec as jobspec;
+use tumen_jobspec::{NoHostAccess, Source, Variables};
 
 /// Default name of the demo's testnet.
 pub const NAME: &str = "demo";
@@ -263,7 +264,7 @@ async fn choose_driver(wanted: Option<Driver>, on_step: &mut dyn FnMut(Step)) ->
 
 /// Builds the image and imports it into Docker; returns its size in bytes.
 pub(super) async fn make_image() -> Result<usize, DemoError> {
-    let archive = crate::env::blocking("demo image", image::archive).await;
+    let archive = tumen_env::blocking("demo image", image::archive).await;
     let archive = archive.map_err(|e| DemoError::Panicked(e.to_string()))??;
     let bytes = archive.len();
     let tag = std::process::id().to_string();

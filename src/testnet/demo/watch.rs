@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::http::dto::alloc::AllocListStub;
-use crate::testnet::api::{ApiClient, ApiError};
+use crate::api::{ApiClient, ApiError};
+use tumen_dto::alloc::AllocListStub;
 
 /// Maximum wait of one blocking query.
 const POLL_WAIT: Duration = Duration::from_secs(60);

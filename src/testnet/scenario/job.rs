@@ -4,8 +4,8 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::testnet::demo::image::PROGRAM;
-use crate::testnet::topology::Driver;
+use crate::demo::image::PROGRAM;
+use crate::topology::Driver;
 
 /// Name of the job whose instances are checked.
 pub(super) const JOB: &str = "scenario";

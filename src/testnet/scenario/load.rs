@@ -11,10 +11,10 @@ use tokio::time::Instant;
 use super::history::History;
 use super::job::{self, Tasks, WRITE_PREFIX};
 use super::state;
-use crate::http::dto::jobs::{JobListStub, JobRegisterResponse};
-use crate::testnet::api::{ApiClient, ApiError, Response};
-use crate::testnet::registry::{NodeRecord, Record, Registry, Role};
-use crate::testnet::view;
+use crate::api::{ApiClient, ApiError, Response};
+use crate::registry::{NodeRecord, Record, Registry, Role};
+use crate::view;
+use tumen_dto::jobs::{JobListStub, JobRegisterResponse};
 
 /// Number of concurrent writers, and the pause between two operations of a client.
 const WRITERS: usize = 2;

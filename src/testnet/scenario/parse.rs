@@ -6,11 +6,11 @@ use std::time::Duration;
 use hcl_edit::expr::Expression;
 use hcl_edit::structure::{Attribute, Block, Body, Structure};
 
-use crate::env::faults::Link;
-use crate::model::duration;
-use crate::testnet::action::{self, TestnetAction};
-use crate::testnet::node_signal::NodeSignal;
-use crate::testnet::reader::Reader;
+use crate::action::{self, TestnetAction};
+use crate::node_signal::NodeSignal;
+use crate::reader::Reader;
+use tumen_env::faults::Link;
+use tumen_model::duration;
 
 /// Default timeout of an expectation.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -349,7 +349,7 @@ impl Reader<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::faults::DiskFault;
+    use tumen_env::faults::DiskFault;
 
     #[test]
     fn a_file_defines_steps() {

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use super::job::JOB;
 use super::parse::Condition;
-use crate::http::dto::alloc::AllocListStub;
-use crate::http::dto::node::NodeListStub;
-use crate::testnet::api::ApiClient;
-use crate::testnet::process::{self, ProcessIdentity};
-use crate::testnet::registry::{NodeRecord, Record, Registry, Role};
-use crate::testnet::view;
+use crate::api::ApiClient;
+use crate::process::{self, ProcessIdentity};
+use crate::registry::{NodeRecord, Record, Registry, Role};
+use crate::view;
+use tumen_dto::alloc::AllocListStub;
+use tumen_dto::node::NodeListStub;
 
 /// Timeout of a response.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -12,10 +12,10 @@ use jiff::tz::Offset;
 use regex::Regex;
 
 use super::search::Search;
-use crate::model::Timestamp;
+use tumen_model::Timestamp;
 
 /// How many of the existing lines a page shows.
-pub(in crate::ui) const LINES_MAX: usize = 500;
+pub(crate) const LINES_MAX: usize = 500;
 
 /// A time must be within so many bytes at the start of its line.
 const HEAD_BYTES: usize = 100;
@@ -162,7 +162,7 @@ pub(super) mod tests {
     use super::*;
 
     /// A time on 2026-03-01.
-    pub(in crate::ui::logs) fn at(time: &str) -> Timestamp {
+    pub(in crate::logs) fn at(time: &str) -> Timestamp {
         let time: jiff::Timestamp = format!("2026-03-01T{time}Z").parse().unwrap();
         Timestamp(time.as_nanosecond().try_into().unwrap())
     }

@@ -14,12 +14,12 @@ use super::CLIENT_TIMEOUT;
 use super::lines::{self, Found, LINES_MAX, When};
 use super::search::Search;
 use super::text::Text;
-use crate::env::timeout;
-use crate::model::{AllocId, Allocation, Node, Timestamp};
-use crate::rpc::node::{FrameStream, StreamFrame, StreamOpen, StreamOrigin};
-use crate::rpc::{NodeError, NodeRequest, NodeResponse};
-use crate::ui::Ui;
-use crate::ui::format::{series, utc};
+use crate::Ui;
+use crate::format::{series, utc};
+use tumen_env::timeout;
+use tumen_model::{AllocId, Allocation, Node, Timestamp};
+use tumen_rpc::node::{FrameStream, StreamFrame, StreamOpen, StreamOrigin};
+use tumen_rpc::{NodeError, NodeRequest, NodeResponse};
 
 /// How many bytes are read from the end of each log without a search.
 const TAIL_BYTES: u64 = 64 << 10;
@@ -35,7 +35,7 @@ const LINE_BYTES_MAX: usize = 4096;
 
 /// The stdout or stderr of a task.
 #[derive(Clone)]
-pub(in crate::ui) struct TaskLog {
+pub(crate) struct TaskLog {
     pub alloc: Arc<Allocation>,
     pub node: Arc<Node>,
     pub task: String,
@@ -44,14 +44,14 @@ pub(in crate::ui) struct TaskLog {
 
 /// The logs of a page, and the lines that it wants from them.
 #[derive(Clone)]
-pub(in crate::ui) struct Selection {
+pub(crate) struct Selection {
     pub logs: Vec<TaskLog>,
     pub search: Search,
 }
 
 impl Selection {
     /// How many bytes are read from the end of each log.
-    pub(in crate::ui) fn depth(&self) -> u64 {
+    pub(crate) fn depth(&self) -> u64 {
         if self.search.selects_all() {
             return TAIL_BYTES;
         }
@@ -59,7 +59,7 @@ impl Selection {
     }
 
     /// Renders the part of the page with these lines.
-    pub(in crate::ui) fn show(&self, lines: Markup) -> Markup {
+    pub(crate) fn show(&self, lines: Markup) -> Markup {
         html! {
             div.log.lines.searched[!self.search.selects_all()] data-log tabindex="0" role="log"
                 aria-live="off" aria-label="Lines of all instances" { (lines) }
@@ -68,7 +68,7 @@ impl Selection {
 }
 
 /// The logs that a page follows.
-pub(in crate::ui) struct Merged {
+pub(crate) struct Merged {
     /// As it was at first: a range such as the last five minutes does not move.
     search: Search,
     /// The logs that were opened. None is opened twice, which would repeat its lines.
@@ -77,7 +77,7 @@ pub(in crate::ui) struct Merged {
 }
 
 impl Merged {
-    pub(in crate::ui) fn new(selection: &Selection) -> Self {
+    pub(crate) fn new(selection: &Selection) -> Self {
         Self {
             search: selection.search.clone(),
             known: Vec::new(),
@@ -91,7 +91,7 @@ impl Merged {
     }
 
     /// Follows the selected logs from now on. Returns the existing lines of those that are new.
-    pub(in crate::ui) async fn follow(&mut self, selection: &Selection, ui: &Ui) -> Markup {
+    pub(crate) async fn follow(&mut self, selection: &Selection, ui: &Ui) -> Markup {
         self.open(selection, ui, true).await
     }
 
@@ -141,7 +141,7 @@ impl Merged {
     }
 
     /// The next lines. Cancel safe.
-    pub(in crate::ui) async fn next(&mut self, ui: &Ui) -> Markup {
+    pub(crate) async fn next(&mut self, ui: &Ui) -> Markup {
         loop {
             let mut shown = String::new();
             poll_fn(|cx| {

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
-use crate::env::timeout;
-use crate::http::dto::page::PageRequest;
-use crate::model::{Allocation, Capability, Node, Purpose};
-use crate::rpc::node::{FrameStream, StreamOpen, StreamOrigin};
-use crate::rpc::{ApiError, NodeError, Query, Read};
+use tumen_dto::page::PageRequest;
+use tumen_env::timeout;
+use tumen_model::{Allocation, Capability, Node, Purpose};
+use tumen_rpc::node::{FrameStream, StreamOpen, StreamOrigin};
+use tumen_rpc::{ApiError, NodeError, Query, Read};
 
 use super::format::encoded;
 use super::source::Source;

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use regex::{Regex, RegexBuilder};
 
 use super::lines::When;
-use crate::model::{Timestamp, duration};
+use tumen_model::{Timestamp, duration};
 
 /// The longest text to search for, in bytes.
 const TEXT_MAX: usize = 256;
@@ -17,7 +17,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// The default selects all lines.
 #[derive(Clone, Default)]
-pub(in crate::ui) struct Search {
+pub(crate) struct Search {
     text: Option<Regex>,
     since: Option<Timestamp>,
     until: Option<Timestamp>,
@@ -25,7 +25,7 @@ pub(in crate::ui) struct Search {
 
 impl Search {
     /// Reads the fields of the form, each of which may be empty. The error is a text for the page.
-    pub(in crate::ui) fn parse(
+    pub(crate) fn parse(
         text: &str,
         (since, until): (&str, &str),
         now: Timestamp,
@@ -50,7 +50,7 @@ impl Search {
         })
     }
 
-    pub(in crate::ui) fn selects_all(&self) -> bool {
+    pub(crate) fn selects_all(&self) -> bool {
         self.text.is_none() && self.since.is_none() && self.until.is_none()
     }
 

@@ -1,6 +1,6 @@
 //! Turns the bytes of a log into text for a page.
 
-use crate::rpc::node::StreamFrame;
+use tumen_rpc::node::StreamFrame;
 
 /// Decodes UTF-8 in pieces that may be split anywhere, and removes terminal escape sequences.
 #[derive(Default)]

@@ -12,9 +12,9 @@ use super::{
     Action, Command, Field, actions, filter, id_of, is_chosen, paged, passes, task, why::why,
 };
 use super::{Column, PageError, PageRequest, Source, Table, View, bar, body, number, text};
-use crate::model::why::Subject;
-use crate::model::{AllocId, Allocation, Timestamp};
-use crate::rpc::Read;
+use tumen_model::why::Subject;
+use tumen_model::{AllocId, Allocation, Timestamp};
+use tumen_rpc::Read;
 
 const STATUSES: [&str; 6] = [
     "running", "pending", "failed", "lost", "unknown", "complete",
@@ -74,10 +74,7 @@ pub(super) fn status(a: &Allocation) -> Markup {
 }
 
 /// `/ui/allocations`
-pub(in crate::ui) async fn allocs(
-    source: &Source,
-    request: &PageRequest,
-) -> Result<View, PageError> {
+pub(crate) async fn allocs(source: &Source, request: &PageRequest) -> Result<View, PageError> {
     let reply = source.read(Read::Allocs { namespace: None }).await?;
     let all = body!(reply, Allocs);
     let head = html! {
@@ -97,7 +94,7 @@ pub(in crate::ui) async fn allocs(
 }
 
 /// `/ui/allocations/<id>`, and `/ui/allocations/<id>/<task>`, to which Nomad's CLI hints link.
-pub(in crate::ui) async fn alloc(
+pub(crate) async fn alloc(
     source: &Source,
     address: &str,
     request: &PageRequest,

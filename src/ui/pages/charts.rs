@@ -8,9 +8,9 @@ use maud::{Markup, html};
 
 use super::Source;
 use super::format::bytes;
-use crate::model::usage::{self, INTERVAL_S, KEPT_S, Sample};
-use crate::model::{Allocation, Node, NodeStatus};
-use crate::rpc::{NodeRequest, NodeResponse};
+use tumen_model::usage::{self, INTERVAL_S, KEPT_S, Sample};
+use tumen_model::{Allocation, Node, NodeStatus};
+use tumen_rpc::{NodeRequest, NodeResponse};
 
 /// A job on more clients has no chart: each is asked whenever the page is rendered.
 const CLIENTS_MAX: usize = 50;

@@ -7,8 +7,8 @@ use maud::{Markup, html};
 use super::format::{ago, badge};
 use super::job::job_link;
 use super::{Column, Table, text};
-use crate::model::{Job, JobKey, Parameterized, Periodic, Timestamp};
-use crate::rpc::api::{JobSummary, ListedJob};
+use tumen_model::{Job, JobKey, Parameterized, Periodic, Timestamp};
+use tumen_rpc::api::{JobSummary, ListedJob};
 
 /// The number of children on a job's page.
 const CHILDREN_SHOWN: usize = 20;

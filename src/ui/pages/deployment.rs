@@ -9,16 +9,13 @@ use super::format::{ago, badge, facts, link, or_dash, span};
 use super::job::job_link;
 use super::{Action, Command, actions, filter, id_of, is_chosen, paged, passes};
 use super::{Column, PageError, PageRequest, Source, Table, View, bar, body, number, text};
-use crate::model::{Deployment, DeploymentId, DeploymentStatus, Timestamp};
-use crate::rpc::Read;
+use tumen_model::{Deployment, DeploymentId, DeploymentStatus, Timestamp};
+use tumen_rpc::Read;
 
 const STATUSES: [&str; 5] = ["running", "paused", "failed", "successful", "cancelled"];
 
 /// `/ui/deployments`
-pub(in crate::ui) async fn deployments(
-    source: &Source,
-    request: &PageRequest,
-) -> Result<View, PageError> {
+pub(crate) async fn deployments(source: &Source, request: &PageRequest) -> Result<View, PageError> {
     let reply = source.read(Read::Deployments { namespace: None }).await?;
     let all = body!(reply, Deployments);
     let head = html! {
@@ -70,7 +67,7 @@ pub(super) fn table(now: Timestamp, deployments: &[Arc<Deployment>]) -> Markup {
 }
 
 /// `/ui/deployments/<id>`
-pub(in crate::ui) async fn deployment(
+pub(crate) async fn deployment(
     source: &Source,
     id: &str,
     request: &PageRequest,
@@ -122,7 +119,7 @@ pub(super) fn buttons(deployment: &Deployment, back: &str) -> Markup {
         Action::put(title, format!("/v1/deployment/{route}/{id}"), body, command)
     };
     let mut all = Vec::new();
-    let waits = |g: &crate::model::DeploymentGroup| g.desired_canaries > 0 && !g.promoted;
+    let waits = |g: &tumen_model::DeploymentGroup| g.desired_canaries > 0 && !g.promoted;
     if deployment.groups.values().any(waits) {
         let body = json!({"DeploymentID": id.to_string(), "All": true});
         all.push(act("Promote", "promote", body));

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use super::format::{ago, counted, facts, utc};
 use super::job::job_link;
 use super::{Action, Command, Field, bar};
-use crate::model::node::DrainLimit;
-use crate::model::{Allocation, Node, Timestamp};
+use tumen_model::node::DrainLimit;
+use tumen_model::{Allocation, Node, Timestamp};
 
 /// So many jobs are named.
 const JOBS_MAX: usize = 5;

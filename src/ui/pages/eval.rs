@@ -8,9 +8,9 @@ use super::format::{ago, badge, facts, link, link_or_none, or_dash};
 use super::job::job_link;
 use super::{Column, PageError, PageRequest, Source, Table, View, body, number, text};
 use super::{filter, id_of, is_chosen, paged, passes, why::why};
-use crate::model::why::Subject;
-use crate::model::{AllocMetric, EvalId, EvalStatus, Evaluation, Timestamp};
-use crate::rpc::Read;
+use tumen_model::why::Subject;
+use tumen_model::{AllocMetric, EvalId, EvalStatus, Evaluation, Timestamp};
+use tumen_rpc::Read;
 
 const STATUSES: [&str; 5] = ["blocked", "pending", "complete", "failed", "canceled"];
 
@@ -59,10 +59,7 @@ fn rows(now: Timestamp, evals: &[Arc<Evaluation>]) -> Markup {
 }
 
 /// `/ui/evaluations`
-pub(in crate::ui) async fn evals(
-    source: &Source,
-    request: &PageRequest,
-) -> Result<View, PageError> {
+pub(crate) async fn evals(source: &Source, request: &PageRequest) -> Result<View, PageError> {
     let reply = source.read(Read::Evals { namespace: None }).await?;
     let all = body!(reply, Evals);
     let head = html! {
@@ -86,7 +83,7 @@ pub(in crate::ui) async fn evals(
 }
 
 /// `/ui/evaluations/<id>`, `/ui/evaluations?currentEval=<id>`
-pub(in crate::ui) async fn eval(
+pub(crate) async fn eval(
     source: &Source,
     id: &str,
     request: &PageRequest,

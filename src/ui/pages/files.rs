@@ -6,11 +6,11 @@ use super::format::{ago, encoded};
 use super::{
     Column, PageError, PageRequest, Source, Table, View, alloc, body, number, paged, text,
 };
-use crate::model::{AllocId, Capability, Purpose};
-use crate::rpc::{NodeRequest, NodeResponse, Query, Read};
+use tumen_model::{AllocId, Capability, Purpose};
+use tumen_rpc::{NodeRequest, NodeResponse, Query, Read};
 
 /// `/ui/files/<allocation>?path=<directory>`
-pub(in crate::ui) async fn files(
+pub(crate) async fn files(
     source: &Source,
     id: &str,
     request: &PageRequest,

@@ -10,11 +10,11 @@ use super::{
     Column, PageError, PageRequest, Source, Table, View, bar, body, children, number, text,
 };
 use super::{filter, is_chosen, job_actions, paged, passes, why::why};
-use crate::http::dto::page::{RUN, decoded};
-use crate::model::why::Subject;
-use crate::model::{Deployment, Job, JobKey, Namespace, Timestamp};
-use crate::rpc::Read;
-use crate::rpc::api::{GroupSummary, JobSummary, ListedJob};
+use tumen_dto::page::{RUN, decoded};
+use tumen_model::why::Subject;
+use tumen_model::{Deployment, Job, JobKey, Namespace, Timestamp};
+use tumen_rpc::Read;
+use tumen_rpc::api::{GroupSummary, JobSummary, ListedJob};
 
 /// The additional status of a job with fewer running allocations than desired.
 const DEGRADED: &str = "degraded";
@@ -25,7 +25,7 @@ const STATUSES: [&str; 4] = ["running", "pending", "dead", DEGRADED];
 const EVALS_SHOWN: usize = 20;
 
 /// The address of a job's page.
-pub(in crate::ui) fn address(key: &JobKey) -> String {
+pub(crate) fn address(key: &JobKey) -> String {
     page("jobs", key)
 }
 
@@ -44,7 +44,7 @@ pub(super) fn job_link(key: &JobKey) -> Markup {
 }
 
 /// `/ui/jobs`
-pub(in crate::ui) async fn jobs(source: &Source, request: &PageRequest) -> Result<View, PageError> {
+pub(crate) async fn jobs(source: &Source, request: &PageRequest) -> Result<View, PageError> {
     let reply = source.read(Read::Jobs { namespace: None }).await?;
     let all = body!(reply, Jobs);
     let head = html! {
@@ -162,7 +162,7 @@ pub(super) async fn find(source: &Source, address: &str) -> Result<Arc<Job>, Pag
 }
 
 /// `/ui/jobs/<id>@<namespace>`
-pub(in crate::ui) async fn job(
+pub(crate) async fn job(
     source: &Source,
     address: &str,
     request: &PageRequest,

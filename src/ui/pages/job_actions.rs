@@ -7,12 +7,12 @@ use serde_json::json;
 
 use super::format::{counted, encoded, link};
 use super::{Action, Column, Command, Field, Table, actions, job, terminal, text};
-use crate::http::dto::job as dto;
-use crate::model::parameterized::PayloadRule;
-use crate::model::{Allocation, Job, JobKey, Parameterized};
-use crate::rpc::api::JobSummary;
-use crate::ui::command::quoted;
-use crate::ui::field::pointer_part;
+use crate::command::quoted;
+use crate::field::pointer_part;
+use tumen_dto::job as dto;
+use tumen_model::parameterized::PayloadRule;
+use tumen_model::{Allocation, Job, JobKey, Parameterized};
+use tumen_rpc::api::JobSummary;
 
 /// The path of `part` of a job in the API.
 pub(super) fn target(key: &JobKey, part: &str) -> String {

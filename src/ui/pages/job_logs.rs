@@ -10,8 +10,8 @@ use super::logs::lines::LINES_MAX;
 use super::logs::merged::{Selection, TaskLog};
 use super::logs::search::Search;
 use super::{Command, PageError, PageRequest, Source, View, body, job, logs};
-use crate::model::{Allocation, Capability, Job, Purpose};
-use crate::rpc::{Query, Read};
+use tumen_model::{Allocation, Capability, Job, Purpose};
+use tumen_rpc::{Query, Read};
 
 /// The logs of so many tasks are shown. Each needs two streams from its client.
 const TASKS_MAX: usize = 50;
@@ -20,7 +20,7 @@ const TASKS_MAX: usize = 50;
 const ENDED_MAX: usize = 5;
 
 /// `/ui/logs/<id>@<namespace>?q=&since=&until=&task=&log=`
-pub(in crate::ui) async fn job_logs(
+pub(crate) async fn job_logs(
     source: &Source,
     address: &str,
     request: &PageRequest,

@@ -55,8 +55,8 @@ use super::field::Field;
 use super::source::Source;
 use super::table::{Column, Table, number, paged, text};
 use super::{PageError, View, bar, body, format, logs};
-use crate::http::dto::page::PageRequest;
-use crate::model::Namespace;
+use tumen_dto::page::PageRequest;
+use tumen_model::Namespace;
 
 /// Parses an id from an address.
 fn id_of<T: std::str::FromStr>(text: &str, noun: &str) -> Result<T, PageError> {

@@ -8,20 +8,17 @@ use serde_json::json;
 use super::format::{ago, badge, client_link, facts, mib, or_dash, pairs};
 use super::{Action, Command, Field, actions, drain, filter, id_of, paged, passes, why::why};
 use super::{Column, PageError, PageRequest, Source, Table, View, bar, body, text};
-use crate::model::node::GossipTransport;
-use crate::model::resources::Amounts;
-use crate::model::why::Subject;
-use crate::model::{Allocation, Eligibility, Node, NodeId, NodeStatus, Timestamp};
-use crate::rpc::node::HostStats;
-use crate::rpc::{NodeRequest, NodeResponse, Read};
+use tumen_model::node::GossipTransport;
+use tumen_model::resources::Amounts;
+use tumen_model::why::Subject;
+use tumen_model::{Allocation, Eligibility, Node, NodeId, NodeStatus, Timestamp};
+use tumen_rpc::node::HostStats;
+use tumen_rpc::{NodeRequest, NodeResponse, Read};
 
 const STATUSES: [&str; 4] = ["ready", "initializing", "disconnected", "down"];
 
 /// `/ui/clients`
-pub(in crate::ui) async fn clients(
-    source: &Source,
-    request: &PageRequest,
-) -> Result<View, PageError> {
+pub(crate) async fn clients(source: &Source, request: &PageRequest) -> Result<View, PageError> {
     const COLUMNS: [Column; 7] = [
         text("Name"),
         text("Status"),
@@ -94,7 +91,7 @@ fn drivers(node: &Node) -> Markup {
 }
 
 /// `/ui/clients/<id>`
-pub(in crate::ui) async fn client(
+pub(crate) async fn client(
     source: &Source,
     id: &str,
     request: &PageRequest,

@@ -7,17 +7,17 @@ use maud::{Markup, html};
 use super::format::mib;
 use super::problems::{self, Facts};
 use super::{PageError, Source, View, bar, body};
-use crate::model::resources::Amounts;
-use crate::model::{AllocClientStatus, Allocation, JobStatus, MemberStatus, Node, NodeStatus};
-use crate::rpc::api::{ListedJob, RaftView};
-use crate::rpc::{ApiError, Body, Read};
+use tumen_model::resources::Amounts;
+use tumen_model::{AllocClientStatus, Allocation, JobStatus, MemberStatus, Node, NodeStatus};
+use tumen_rpc::api::{ListedJob, RaftView};
+use tumen_rpc::{ApiError, Body, Read};
 
 /// `/ui/`
-pub(in crate::ui) async fn overview(source: &Source) -> Result<View, PageError> {
+pub(crate) async fn overview(source: &Source) -> Result<View, PageError> {
     let jobs = body!(source.read(Read::Jobs { namespace: None }).await?, Jobs);
     let nodes = source.read_or(Read::Nodes, Body::Nodes(Vec::new())).await?;
     let Body::Nodes(nodes) = nodes else {
-        return Err(crate::ui::unexpected(&nodes).into());
+        return Err(crate::unexpected(&nodes).into());
     };
     let allocs = body!(source.read(Read::Allocs { namespace: None }).await?, Allocs);
     let evals = body!(source.read(Read::Evals { namespace: None }).await?, Evals);

@@ -8,12 +8,12 @@ use maud::{Markup, html};
 
 use super::format::{ago, badge, client_link, link};
 use super::job::job_link;
-use crate::model::{
+use tumen_model::{
     AllocClientStatus, AllocDesiredStatus, Allocation, Deployment, DeploymentStatus, Evaluation,
     JobId, MemberStatus, Members, Namespace, Node, NodeStatus, Timestamp,
 };
-use crate::rpc::api::ListedJob;
-use crate::rpc::node::CheckResult;
+use tumen_rpc::api::ListedJob;
+use tumen_rpc::node::CheckResult;
 
 /// The maximum number of listed problems per type.
 const LISTED_MAX: usize = 10;

@@ -7,14 +7,14 @@ use maud::{Markup, html};
 use super::format::or_dash;
 use super::service::service_link;
 use super::{Column, Source, Table, number, text};
-use crate::env::tls;
-use crate::model::traffic::{EntryPoint, RouteId};
-use crate::model::{Namespace, Timestamp};
-use crate::proxy::routes::certificate::{self, HostCertificate};
-use crate::proxy::routes::rule::Rule;
-use crate::proxy::routes::tcp::TlsMode;
-use crate::proxy::routes::{Backend, Problem, Routes};
-use crate::rpc::{Body, NodeRequest, NodeResponse, Read};
+use tumen_env::tls;
+use tumen_model::traffic::{EntryPoint, RouteId};
+use tumen_model::{Namespace, Timestamp};
+use tumen_proxy::routes::certificate::{self, HostCertificate};
+use tumen_proxy::routes::rule::Rule;
+use tumen_proxy::routes::tcp::TlsMode;
+use tumen_proxy::routes::{Backend, Problem, Routes};
+use tumen_rpc::{Body, NodeRequest, NodeResponse, Read};
 
 const ROUTES: [Column; 7] = [
     text("Rule"),

@@ -6,9 +6,9 @@ use serde_json::Value;
 use super::job::job_link;
 use super::versions::file_of;
 use super::{Command, PageError, PageRequest, Source, View, body, namespace_of, plan};
-use crate::http::dto::page::RUN;
-use crate::model::JobKey;
-use crate::rpc::Read;
+use tumen_dto::page::RUN;
+use tumen_model::JobKey;
+use tumen_rpc::Read;
 
 /// The job of an empty page.
 const EXAMPLE: &str = r#"job "web" {
@@ -49,10 +49,7 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// `/ui/run`, with a `template` or with the file of a `job`.
-pub(in crate::ui) async fn editor(
-    source: &Source,
-    request: &PageRequest,
-) -> Result<View, PageError> {
+pub(crate) async fn editor(source: &Source, request: &PageRequest) -> Result<View, PageError> {
     let id = request.text("job");
     if id.is_empty() {
         let template = TEMPLATES
@@ -125,7 +122,7 @@ fn mistakes(error: &str, job: &str) -> Markup {
 }
 
 /// The editor. `fields`: those of the form that was sent, with its result.
-pub(in crate::ui) fn run(fields: &[(String, String)]) -> View {
+pub(crate) fn run(fields: &[(String, String)]) -> View {
     let field = |name: &str| {
         let found = fields.iter().find(|(key, _)| key == name);
         found.map(|(_, value)| value.as_str())

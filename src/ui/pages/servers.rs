@@ -6,16 +6,16 @@ use maud::{Markup, html};
 
 use super::format::{badge, client_link, counted, facts};
 use super::{Action, Column, Command, PageError, Source, Table, View, actions, body, number, text};
-use crate::env::timeout;
-use crate::model::{Member, MemberStatus, Members, NodeId};
-use crate::rpc::api::{ClusterHealth, RaftView, ServerHealth};
-use crate::rpc::{ApiError, Body, Read};
+use tumen_env::timeout;
+use tumen_model::{Member, MemberStatus, Members, NodeId};
+use tumen_rpc::api::{ClusterHealth, RaftView, ServerHealth};
+use tumen_rpc::{ApiError, Body, Read};
 
 /// Only the leader knows the health of servers, and the page must not wait for one.
 const HEALTH_MAX: Duration = Duration::from_secs(1);
 
 /// `/ui/servers`
-pub(in crate::ui) async fn servers(source: &Source) -> Result<View, PageError> {
+pub(crate) async fn servers(source: &Source) -> Result<View, PageError> {
     let raft = match source.read(Read::Raft).await {
         Ok(reply) => Ok(body!(reply, Raft)),
         Err(error) => Err(error),

@@ -11,13 +11,13 @@ use super::{
     Column, PageError, PageRequest, Source, Table, View, body, filter, is_chosen, number, paged,
     passes, text,
 };
-use crate::http::dto::page::encoded;
-use crate::model::address::join_host_port;
-use crate::model::connect::MeshService;
-use crate::model::traffic::{Direction, PeerCounts};
-use crate::model::{JobKey, Namespace, ServiceRegistration};
-use crate::proxy::routes::Routes;
-use crate::rpc::{NodeRequest, NodeResponse, Read};
+use tumen_dto::page::encoded;
+use tumen_model::address::join_host_port;
+use tumen_model::connect::MeshService;
+use tumen_model::traffic::{Direction, PeerCounts};
+use tumen_model::{JobKey, Namespace, ServiceRegistration};
+use tumen_proxy::routes::Routes;
+use tumen_rpc::{NodeRequest, NodeResponse, Read};
 
 /// A link to the page of a service.
 pub(super) fn service_link(namespace: &str, name: &str) -> Markup {
@@ -28,10 +28,7 @@ pub(super) fn service_link(namespace: &str, name: &str) -> Markup {
 }
 
 /// `/ui/services`
-pub(in crate::ui) async fn services(
-    source: &Source,
-    request: &PageRequest,
-) -> Result<View, PageError> {
+pub(crate) async fn services(source: &Source, request: &PageRequest) -> Result<View, PageError> {
     let reply = source.read(Read::Services { namespace: None }).await?;
     let mut all = body!(reply, Services);
     all.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
@@ -54,7 +51,7 @@ pub(in crate::ui) async fn services(
 }
 
 /// `/ui/services/<name>`
-pub(in crate::ui) async fn service(
+pub(crate) async fn service(
     source: &Source,
     name: &str,
     request: &PageRequest,

@@ -10,8 +10,8 @@ use super::{
     Action, Column, Command, Field, PageError, PageRequest, Source, Table, View, actions, body,
     paged, text,
 };
-use crate::model::{Namespace, Node};
-use crate::rpc::Read;
+use tumen_model::{Namespace, Node};
+use tumen_rpc::Read;
 
 const NAMESPACES: &str = "/ui/namespaces";
 const VOLUMES: &str = "/ui/volumes";
@@ -45,7 +45,7 @@ pub(super) fn delete(back: &str, target: String, command: Command, ends: String)
 }
 
 /// `/ui/namespaces`
-pub(in crate::ui) async fn namespaces(source: &Source) -> Result<View, PageError> {
+pub(crate) async fn namespaces(source: &Source) -> Result<View, PageError> {
     const COLUMNS: [Column; 4] = [
         text("Name"),
         text("Description"),
@@ -84,10 +84,7 @@ pub(in crate::ui) async fn namespaces(source: &Source) -> Result<View, PageError
 }
 
 /// `/ui/volumes`
-pub(in crate::ui) async fn volumes(
-    source: &Source,
-    request: &PageRequest,
-) -> Result<View, PageError> {
+pub(crate) async fn volumes(source: &Source, request: &PageRequest) -> Result<View, PageError> {
     const COLUMNS: [Column; 5] = [
         text("Name"),
         text("Client"),

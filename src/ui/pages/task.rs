@@ -7,9 +7,9 @@ use maud::{Markup, html};
 
 use super::format::{ago, badge, bytes, mib};
 use super::{Column, Source, Table, bar, number, text};
-use crate::model::{Allocation, Node, TaskState, Timestamp};
-use crate::rpc::node::{AllocStats, CheckResult, CheckStatus};
-use crate::rpc::{NodeRequest, NodeResponse};
+use tumen_model::{Allocation, Node, TaskState, Timestamp};
+use tumen_rpc::node::{AllocStats, CheckResult, CheckStatus};
+use tumen_rpc::{NodeRequest, NodeResponse};
 
 /// The resource usage of an allocation's tasks; `None` if none runs.
 pub(super) async fn usage(

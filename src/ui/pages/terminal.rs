@@ -4,11 +4,11 @@ use maud::{Markup, html};
 
 use super::format::encoded;
 use super::{PageError, Source, View, alloc};
-use crate::model::connect::PROXY_DRIVER;
-use crate::model::{Allocation, TaskPhase};
+use tumen_model::connect::PROXY_DRIVER;
+use tumen_model::{Allocation, TaskPhase};
 
 /// `/ui/terminal/<allocation>`. Nothing runs before a click, so a link starts nothing.
-pub(in crate::ui) async fn terminal(source: &Source, id: &str) -> Result<View, PageError> {
+pub(crate) async fn terminal(source: &Source, id: &str) -> Result<View, PageError> {
     let alloc = alloc::find(source, id).await?;
     let tasks = alloc
         .task_group()

@@ -9,25 +9,22 @@ use super::{
     Action, Column, Command, Field, PageError, PageRequest, Source, Table, View, actions, paged,
     text,
 };
-use crate::model::Timestamp;
-use crate::model::acl::{AclObjects, AclRead, AclToken};
-use crate::rpc::{Body, Read};
+use tumen_model::Timestamp;
+use tumen_model::acl::{AclObjects, AclRead, AclToken};
+use tumen_rpc::{Body, Read};
 
 /// Reads objects of access control, which must be of the given type.
 macro_rules! read {
     ($source:expr, $variant:ident) => {
         match &$source.read(Read::Acl(AclRead::$variant)).await?.body {
             Body::Acl(objects) if let AclObjects::$variant(all) = &**objects => all.clone(),
-            other => return Err(crate::ui::unexpected(other).into()),
+            other => return Err(crate::unexpected(other).into()),
         }
     };
 }
 
 /// `/ui/tokens`
-pub(in crate::ui) async fn tokens(
-    source: &Source,
-    request: &PageRequest,
-) -> Result<View, PageError> {
+pub(crate) async fn tokens(source: &Source, request: &PageRequest) -> Result<View, PageError> {
     if !source.ui.agent.info().acl_enabled {
         let command = Command::new("operator secure");
         let note = html! { p.empty { "Access is not controlled. To change that: " (command) } };
@@ -74,7 +71,7 @@ fn create(policies: Vec<String>, roles: Vec<String>) -> Action {
 }
 
 /// The page after a token was created.
-pub(in crate::ui) fn created_token(name: &str, secret: &str) -> View {
+pub(crate) fn created_token(name: &str, secret: &str) -> View {
     let content = html! {
         p.crumb { a href=(TOKENS) { "Tokens" } }
         h1 { "Token " (name) " was created" }

@@ -7,9 +7,9 @@ use maud::{Markup, html};
 use super::format::{client_link, series};
 use super::job::job_link;
 use super::{PageError, PageRequest, Source, View, body, node, paged};
-use crate::model::resources::Amounts;
-use crate::model::{Allocation, JobKey, Node, NodeStatus};
-use crate::rpc::Read;
+use tumen_model::resources::Amounts;
+use tumen_model::{Allocation, JobKey, Node, NodeStatus};
+use tumen_rpc::Read;
 
 /// From this percentage on, a resource is marked as full.
 const FULL: f64 = 90.0;
@@ -18,10 +18,7 @@ const FULL: f64 = 90.0;
 const LEGEND_MAX: usize = 6;
 
 /// `/ui/topology`
-pub(in crate::ui) async fn topology(
-    source: &Source,
-    request: &PageRequest,
-) -> Result<View, PageError> {
+pub(crate) async fn topology(source: &Source, request: &PageRequest) -> Result<View, PageError> {
     let mut nodes = body!(source.read(Read::Nodes).await?, Nodes);
     nodes.retain(|node| node.status != NodeStatus::Down);
     nodes.sort_by(|a, b| (&a.datacenter, &a.name).cmp(&(&b.datacenter, &b.name)));

@@ -8,17 +8,14 @@ use super::{
     Action, Column, Command, Field, PageError, PageRequest, Source, Table, View, actions, body,
     filter, is_chosen, namespace_of, paged, passes, text,
 };
-use crate::model::VariableMeta;
-use crate::rpc::Read;
+use tumen_model::VariableMeta;
+use tumen_rpc::Read;
 
 /// The field with the value of an item.
 const VALUE: &str = "/Items/{key}";
 
 /// `/ui/variables`
-pub(in crate::ui) async fn variables(
-    source: &Source,
-    request: &PageRequest,
-) -> Result<View, PageError> {
+pub(crate) async fn variables(source: &Source, request: &PageRequest) -> Result<View, PageError> {
     const COLUMNS: [Column; 5] = [
         text("Path"),
         text("Namespace"),
@@ -85,7 +82,7 @@ fn item_argument(command: Command) -> Command {
 }
 
 /// `/ui/variables/<path>`
-pub(in crate::ui) async fn variable(
+pub(crate) async fn variable(
     source: &Source,
     path: &str,
     request: &PageRequest,

@@ -11,13 +11,13 @@ use super::job_actions::{command, target};
 use super::{
     Action, Column, PageError, PageRequest, Source, Table, View, actions, body, job, text,
 };
-use crate::model::diff::{self, DiffKind, FieldDiff, ObjectDiff};
-use crate::model::job::JobSubmission;
-use crate::model::{Job, JobKey};
-use crate::rpc::Read;
+use tumen_model::diff::{self, DiffKind, FieldDiff, ObjectDiff};
+use tumen_model::job::JobSubmission;
+use tumen_model::{Job, JobKey};
+use tumen_rpc::Read;
 
 /// `/ui/versions/<id>@<namespace>?from=<version>&to=<version>`
-pub(in crate::ui) async fn versions(
+pub(crate) async fn versions(
     source: &Source,
     address: &str,
     request: &PageRequest,

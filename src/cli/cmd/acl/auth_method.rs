@@ -6,17 +6,17 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{Listed, OutputFlags, read_file};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext};
-use crate::cli::http_client::escape;
-use crate::cli::output::{Pairs, section};
-use crate::cli::values;
-use crate::http::dto;
-use crate::http::dto::sign_in::{
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext};
+use crate::http_client::escape;
+use crate::output::{Pairs, section};
+use crate::values;
+use tumen_dto as dto;
+use tumen_dto::sign_in::{
     AssertionKey, AuthMethod, AuthMethodConfig, AuthMethodStub, ClientAssertion,
 };
-use crate::http::dto::time::DurationString;
+use tumen_dto::time::DurationString;
 
 commands! {
     /// `acl auth-method …`

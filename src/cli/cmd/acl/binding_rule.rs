@@ -3,12 +3,12 @@
 use serde_json::Value;
 
 use super::{Listed, OutputFlags, time};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext};
-use crate::cli::http_client::escape;
-use crate::cli::output::Pairs;
-use crate::http::dto::sign_in::{BindingRule, BindingRuleStub};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext};
+use crate::http_client::escape;
+use crate::output::Pairs;
+use tumen_dto::sign_in::{BindingRule, BindingRuleStub};
 
 commands! {
     /// `acl binding-rule …`

@@ -3,10 +3,10 @@
 use serde_json::Value;
 
 use super::{OutputFlags, oidc, token};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext};
-use crate::cli::http_client::Client;
-use crate::http::dto::sign_in::{AuthMethodStub, LoginRequest};
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext};
+use crate::http_client::Client;
+use tumen_dto::sign_in::{AuthMethodStub, LoginRequest};
 
 /// Sign in with an identity from elsewhere
 ///

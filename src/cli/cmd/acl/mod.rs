@@ -8,16 +8,16 @@ mod policy;
 mod role;
 mod token;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::json::FormatFlags;
-use crate::cli::output::table;
-use crate::cli::spec_file;
-use crate::http::dto::Rfc3339Time;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
+use crate::json::FormatFlags;
+use crate::output::table;
+use crate::spec_file;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tumen_dto::Rfc3339Time;
 
 commands! {
     /// `acl …`

@@ -11,10 +11,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use url::Url;
 
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, ErrorContext};
-use crate::cli::http_client::Client;
-use crate::http::dto::sign_in::{OidcLoginRequest, OidcUrlRequest, OidcUrlResponse};
+use crate::context::Ctx;
+use crate::error::{CommandError, ErrorContext};
+use crate::http_client::Client;
+use tumen_dto::sign_in::{OidcLoginRequest, OidcUrlRequest, OidcUrlResponse};
 
 /// The path to which the provider sends the browser back.
 const CALLBACK: &str = "/oidc/callback";

@@ -3,12 +3,12 @@
 use serde_json::Value;
 
 use super::{Listed, OutputFlags, read_file};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::output::{Pairs, section, table};
-use crate::http::dto::acl::{AclPolicy, AclToken, JobAcl};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
+use crate::output::{Pairs, section, table};
+use tumen_dto::acl::{AclPolicy, AclToken, JobAcl};
 
 commands! {
     /// `acl policy …`

@@ -3,12 +3,12 @@
 use serde_json::Value;
 
 use super::{Listed, OutputFlags};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext};
-use crate::cli::http_client::escape;
-use crate::cli::output::Pairs;
-use crate::http::dto::acl::{AclRole, AclRolePolicy};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext};
+use crate::http_client::escape;
+use crate::output::Pairs;
+use tumen_dto::acl::{AclRole, AclRolePolicy};
 
 commands! {
     /// `acl role …`

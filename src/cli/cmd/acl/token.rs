@@ -5,13 +5,13 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{Listed, OutputFlags, read_file, time};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::output::{Pairs, section, table};
-use crate::cli::values;
-use crate::http::dto::acl::{AclToken, AclTokenRole, BootstrapRequest};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
+use crate::output::{Pairs, section, table};
+use crate::values;
+use tumen_dto::acl::{AclToken, AclTokenRole, BootstrapRequest};
 
 commands! {
     /// `acl token …`

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::json::FormatFlags;
-use crate::cli::output::Pairs;
-use crate::cli::{format, lookup};
-use crate::http::dto::client::CheckQueryResult;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::json::FormatFlags;
+use crate::output::Pairs;
+use crate::{format, lookup};
+use tumen_dto::client::CheckQueryResult;
 
 /// Show the health checks of an allocation's services
 #[derive(Debug, clap::Args)]

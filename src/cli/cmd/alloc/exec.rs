@@ -10,13 +10,13 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::{Error as WsError, Message};
 
 use super::target::{self, TargetFlags};
-use crate::cli::api_config::{ApiConfig, GeneralFlags};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::http_client::{Call, Client, connect};
-use crate::cli::raw_mode::RawMode;
-use crate::env::Conn;
-use crate::http::dto::client::{ExecData, ExecInput, ExecOutput, TtySize};
+use crate::api_config::{ApiConfig, GeneralFlags};
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::http_client::{Call, Client, connect};
+use crate::raw_mode::RawMode;
+use tumen_dto::client::{ExecData, ExecInput, ExecOutput, TtySize};
+use tumen_env::Conn;
 
 /// Run a command in a task
 ///
@@ -326,7 +326,7 @@ impl EscapeFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::tests::{ClosedPipe, context};
+    use crate::tests::{ClosedPipe, context};
 
     #[test]
     fn a_session_ends_when_standard_output_is_closed() {

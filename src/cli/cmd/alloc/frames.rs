@@ -2,8 +2,8 @@
 
 use bytes::Buf as _;
 
-use crate::cli::http_client::{ApiError, Call};
-use crate::http::dto::client::StreamFrame;
+use crate::http_client::{ApiError, Call};
+use tumen_dto::client::StreamFrame;
 
 /// The maximum size of a buffered frame.
 const FRAME_MAX: usize = 16 << 20;

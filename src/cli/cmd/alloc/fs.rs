@@ -3,14 +3,14 @@
 use super::frames;
 use super::logs::{TailFlags, last_lines};
 use super::target::{self, TargetFlags};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::format;
-use crate::cli::http_client::{ApiError, Client};
-use crate::cli::output::table;
-use crate::http::dto::alloc::Allocation;
-use crate::http::dto::client::AllocFileInfo;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::format;
+use crate::http_client::{ApiError, Client};
+use crate::output::table;
+use tumen_dto::alloc::Allocation;
+use tumen_dto::client::AllocFileInfo;
 
 /// List or print the files of an allocation
 #[derive(Debug, clap::Args)]

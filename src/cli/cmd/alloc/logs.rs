@@ -2,11 +2,11 @@
 
 use super::frames;
 use super::target::{self, TargetFlags};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::{Ctx, Out};
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::http_client::{ApiError, Call, Client};
-use crate::cli::values;
+use crate::api_config::GeneralFlags;
+use crate::context::{Ctx, Out};
+use crate::error::{CommandError, CommandResult, OK};
+use crate::http_client::{ApiError, Call, Client};
+use crate::values;
 
 /// The default number of lines for `-tail`.
 const LINES: usize = 10;

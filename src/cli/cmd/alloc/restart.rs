@@ -1,11 +1,11 @@
 //! `alloc restart`
 
 use super::target;
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::lookup;
-use crate::http::dto::client::AllocRestartRequest;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::lookup;
+use tumen_dto::client::AllocRestartRequest;
 
 /// Restart an allocation's tasks in place
 #[derive(Debug, clap::Args)]

@@ -1,11 +1,11 @@
 //! `alloc signal`
 
 use super::target;
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::lookup;
-use crate::http::dto::client::AllocSignalRequest;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::lookup;
+use tumen_dto::client::AllocSignalRequest;
 
 /// Send a signal to an allocation's tasks
 #[derive(Debug, clap::Args)]

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::target;
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::cmd::job::StatusFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::Client;
-use crate::cli::json::FormatFlags;
-use crate::cli::lookup::{self, Found};
-use crate::cli::output::{Pairs, bold, section, table};
-use crate::cli::{format, hint, show};
-use crate::http::dto::Rfc3339Time;
-use crate::http::dto::alloc::{Allocation, TaskLifecycle, TaskState};
-use crate::http::dto::client::{AllocResourceUsage, CheckQueryResult, ResourceUsage};
+use crate::api_config::GeneralFlags;
+use crate::cmd::job::StatusFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::Client;
+use crate::json::FormatFlags;
+use crate::lookup::{self, Found};
+use crate::output::{Pairs, bold, section, table};
+use crate::{format, hint, show};
+use tumen_dto::Rfc3339Time;
+use tumen_dto::alloc::{Allocation, TaskLifecycle, TaskState};
+use tumen_dto::client::{AllocResourceUsage, CheckQueryResult, ResourceUsage};
 
 /// Show an allocation
 #[derive(Debug, Default, clap::Args)]

@@ -1,11 +1,11 @@
 //! `alloc stop`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::lookup;
-use crate::cli::monitor::{self, MonitorFlags};
-use crate::http::dto::alloc::AllocStopResponse;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::lookup;
+use crate::monitor::{self, MonitorFlags};
+use tumen_dto::alloc::AllocStopResponse;
 
 /// Stop an allocation and reschedule it
 #[derive(Debug, clap::Args)]

@@ -1,10 +1,10 @@
 //! Selects the allocation and the task that a command works on.
 
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, ErrorContext};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::{format, lookup};
-use crate::http::dto::alloc::{AllocListStub, Allocation};
+use crate::context::Ctx;
+use crate::error::{CommandError, ErrorContext};
+use crate::http_client::{Client, escape};
+use crate::{format, lookup};
+use tumen_dto::alloc::{AllocListStub, Allocation};
 
 /// The flags that select an allocation.
 #[derive(Clone, Debug, Default, clap::Args)]

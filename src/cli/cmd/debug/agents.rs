@@ -1,10 +1,10 @@
 //! Chooses the agents that `operator debug` records.
 
-use crate::cli::error::CommandError;
-use crate::cli::http_client::{ApiError, Call, Client};
-use crate::cli::values;
-use crate::http::dto::agent::AgentMembers;
-use crate::http::dto::node::NodeListStub;
+use crate::error::CommandError;
+use crate::http_client::{ApiError, Call, Client};
+use crate::values;
+use tumen_dto::agent::AgentMembers;
+use tumen_dto::node::NodeListStub;
 
 /// Which agents to record.
 #[derive(Debug, clap::Args)]

@@ -11,13 +11,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{ApiError, Client, Response, Stream};
-use crate::cli::values;
-use crate::env::archive::pack_files;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{ApiError, Client, Response, Stream};
+use crate::values;
 use agents::{Agent, AgentFlags};
+use tumen_env::archive::pack_files;
 
 /// What is read once: the files, and the paths of the API. None of it has environment variables, the
 /// contents of variables, or the output of tasks.

@@ -1,13 +1,13 @@
 //! `job action`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::cmd::alloc::{TerminalFlags, run_session};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::lookup;
-use crate::http::dto::alloc::AllocListStub;
-use crate::http::dto::jobs::{JobAction, JobListStub};
+use crate::api_config::GeneralFlags;
+use crate::cmd::alloc::{TerminalFlags, run_session};
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext};
+use crate::http_client::{Client, escape};
+use crate::lookup;
+use tumen_dto::alloc::AllocListStub;
+use tumen_dto::jobs::{JobAction, JobListStub};
 
 /// Run a command that a task of a job offers
 ///

@@ -1,12 +1,12 @@
 //! `job allocs`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Response, escape};
-use crate::cli::json::FormatFlags;
-use crate::cli::{lookup, show};
-use crate::http::dto::alloc::AllocListStub;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::http_client::{Response, escape};
+use crate::json::FormatFlags;
+use crate::{lookup, show};
+use tumen_dto::alloc::AllocListStub;
 
 /// List a job's allocations
 #[derive(Debug, clap::Args)]

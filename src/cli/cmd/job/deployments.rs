@@ -1,12 +1,12 @@
 //! `job deployments`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Response, escape};
-use crate::cli::json::FormatFlags;
-use crate::cli::{lookup, show};
-use crate::http::dto::deployment::Deployment;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::http_client::{Response, escape};
+use crate::json::FormatFlags;
+use crate::{lookup, show};
+use tumen_dto::deployment::Deployment;
 
 /// List a job's deployments
 #[derive(Debug, clap::Args)]

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::monitor::{self, MonitorFlags};
-use crate::cli::output::Pairs;
-use crate::cli::{format, hint, lookup, values};
-use crate::http::dto::jobs::{JobDispatchRequest, JobDispatchResponse};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
+use crate::monitor::{self, MonitorFlags};
+use crate::output::Pairs;
+use crate::{format, hint, lookup, values};
+use tumen_dto::jobs::{JobDispatchRequest, JobDispatchResponse};
 
 /// Run a parameterized job
 ///
@@ -51,7 +51,7 @@ pub fn dispatch(ctx: &mut Ctx, args: &DispatchArgs) -> CommandResult {
     let meta = meta(&args.meta)?;
     let payload = payload(ctx, args.payload.as_deref())?;
     let client = ctx.client(&args.general)?;
-    let is_parameterized = |job: &crate::http::dto::jobs::JobListStub| job.parameterized_job;
+    let is_parameterized = |job: &tumen_dto::jobs::JobListStub| job.parameterized_job;
     let job = lookup::job_of_kind(ctx, &client, &args.job, "parameterized ", is_parameterized)?;
     let request = JobDispatchRequest {
         id_prefix_template: args.id_prefix_template.clone().unwrap_or_default(),

@@ -1,12 +1,12 @@
 //! `job eval`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::monitor::{self, MonitorFlags};
-use crate::cli::{format, lookup};
-use crate::http::dto::jobs::{EvalOptions, JobEvaluateRequest, JobRegisterResponse};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
+use crate::monitor::{self, MonitorFlags};
+use crate::{format, lookup};
+use tumen_dto::jobs::{EvalOptions, JobEvaluateRequest, JobRegisterResponse};
 
 /// Force an evaluation of a job
 #[derive(Debug, clap::Args)]

@@ -3,16 +3,16 @@
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::json::{self, FormatFlags};
-use crate::cli::output::Pairs;
-use crate::cli::{lookup, show, values};
-use crate::http::dto::diff::JobDiff;
-use crate::http::dto::jobs::{JobListStub, JobVersionsResponse};
-use crate::model::draft::JobDraft;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, escape};
+use crate::json::{self, FormatFlags};
+use crate::output::Pairs;
+use crate::{lookup, show, values};
+use tumen_admission::draft::JobDraft;
+use tumen_dto::diff::JobDiff;
+use tumen_dto::jobs::{JobListStub, JobVersionsResponse};
 
 /// Show a job's versions
 #[derive(Debug, clap::Args)]

@@ -1,11 +1,11 @@
 //! `job init`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::spec_file::write_example;
-use crate::http::dto::variable::Variable;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
+use crate::spec_file::write_example;
+use tumen_dto::variable::Variable;
 
 /// The example without comments.
 const SHORT: &str = include_str!("example_short.nomad.hcl");

@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 
 use super::history;
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::json::{self, FormatFlags};
-use crate::cli::{lookup, values};
-use crate::http::dto::jobs::JobSubmission;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
+use crate::json::{self, FormatFlags};
+use crate::{lookup, values};
+use tumen_dto::jobs::JobSubmission;
 
 /// Print a job as the cluster stores it
 #[derive(Debug, clap::Args)]

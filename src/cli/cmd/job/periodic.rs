@@ -1,12 +1,12 @@
 //! `job periodic …`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::lookup;
-use crate::cli::monitor::{self, MonitorFlags};
-use crate::http::dto::jobs::PeriodicForceResponse;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
+use crate::lookup;
+use crate::monitor::{self, MonitorFlags};
+use tumen_dto::jobs::PeriodicForceResponse;
 
 commands! {
     /// `job periodic …`

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::jobfile::{self, JobFile, JobFileFlags};
-use crate::cli::output::{bold, table};
-use crate::cli::show::{diff, metrics};
-use crate::cli::{format, json, template};
-use crate::http::dto::alloc::AllocListStub;
-use crate::http::dto::jobs::{DesiredUpdates, JobPlanRequest, JobPlanResponse};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, escape};
+use crate::jobfile::{self, JobFile, JobFileFlags};
+use crate::output::{bold, table};
+use crate::show::{diff, metrics};
+use crate::{format, json, template};
+use tumen_dto::alloc::AllocListStub;
+use tumen_dto::jobs::{DesiredUpdates, JobPlanRequest, JobPlanResponse};
 
 /// The exit code of an error.
 pub const ERROR: u8 = 255;

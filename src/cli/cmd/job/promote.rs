@@ -1,14 +1,12 @@
 //! `job promote`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext};
-use crate::cli::http_client::{ApiError, Client, escape};
-use crate::cli::lookup;
-use crate::cli::monitor::{self, MonitorFlags};
-use crate::http::dto::deployment::{
-    Deployment, DeploymentPromoteRequest, DeploymentUpdateResponse,
-};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext};
+use crate::http_client::{ApiError, Client, escape};
+use crate::lookup;
+use crate::monitor::{self, MonitorFlags};
+use tumen_dto::deployment::{Deployment, DeploymentPromoteRequest, DeploymentUpdateResponse};
 
 /// Promote the canaries of a job's latest deployment
 #[derive(Debug, clap::Args)]

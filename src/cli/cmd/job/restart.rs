@@ -3,14 +3,14 @@
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::monitor::{self, eval::Line};
-use crate::cli::{format, lookup, values};
-use crate::http::dto::alloc::{AllocListStub, Allocation};
-use crate::http::dto::client::AllocRestartRequest;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, escape};
+use crate::monitor::{self, eval::Line};
+use crate::{format, lookup, values};
+use tumen_dto::alloc::{AllocListStub, Allocation};
+use tumen_dto::client::AllocRestartRequest;
 
 /// The timeout for a replacement to start running.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(600);

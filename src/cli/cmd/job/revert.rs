@@ -2,16 +2,14 @@
 
 use serde::Deserialize as _;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::lookup;
-use crate::cli::monitor::{self, MonitorFlags};
-use crate::http::dto::jobs::{
-    JobListStub, JobRegisterResponse, JobRevertRequest, JobVersionsResponse,
-};
-use crate::model::draft::JobDraft;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext};
+use crate::http_client::{Client, escape};
+use crate::lookup;
+use crate::monitor::{self, MonitorFlags};
+use tumen_admission::draft::JobDraft;
+use tumen_dto::jobs::{JobListStub, JobRegisterResponse, JobRevertRequest, JobVersionsResponse};
 
 const ATTEMPT: &str = "Error retrieving job versions";
 

@@ -2,16 +2,14 @@
 
 use serde_json::json;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{ApiError, Client, escape};
-use crate::cli::jobfile::{self, JobFile, JobFileFlags};
-use crate::cli::monitor::{self, MonitorFlags};
-use crate::cli::{format, hint, json, output, values};
-use crate::http::dto::jobs::{
-    JobPlanRequest, JobPlanResponse, JobRegisterRequest, JobRegisterResponse,
-};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{ApiError, Client, escape};
+use crate::jobfile::{self, JobFile, JobFileFlags};
+use crate::monitor::{self, MonitorFlags};
+use crate::{format, hint, json, output, values};
+use tumen_dto::jobs::{JobPlanRequest, JobPlanResponse, JobRegisterRequest, JobRegisterResponse};
 
 /// Run a new job or update an existing one
 ///

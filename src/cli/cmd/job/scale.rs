@@ -1,14 +1,14 @@
 //! `job scale` and `job scaling-events`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::monitor::{self, MonitorFlags};
-use crate::cli::output::table;
-use crate::cli::{lookup, values};
-use crate::http::dto::jobs::{JobRegisterResponse, JobScaleRequest, JobScaleStatus};
-use crate::model::draft::JobDraft;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
+use crate::monitor::{self, MonitorFlags};
+use crate::output::table;
+use crate::{lookup, values};
+use tumen_admission::draft::JobDraft;
+use tumen_dto::jobs::{JobRegisterResponse, JobScaleRequest, JobScaleStatus};
 
 /// Change the count of a task group
 #[derive(Debug, clap::Args)]

@@ -1,12 +1,12 @@
 //! `job start`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::lookup;
-use crate::cli::monitor::{self, MonitorFlags};
-use crate::http::dto::jobs::{JobRegisterRequest, JobRegisterResponse};
-use crate::model::draft::JobDraft;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::lookup;
+use crate::monitor::{self, MonitorFlags};
+use tumen_admission::draft::JobDraft;
+use tumen_dto::jobs::{JobRegisterRequest, JobRegisterResponse};
 
 /// Start stopped jobs
 ///

@@ -2,19 +2,19 @@
 
 use serde_json::{Value, json};
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Call, Client, escape};
-use crate::cli::json::FormatFlags;
-use crate::cli::output::{Pairs, Table, section, table};
-use crate::cli::{format, hint, lookup, show};
-use crate::http::dto::alloc::AllocListStub;
-use crate::http::dto::deployment::Deployment;
-use crate::http::dto::eval::Evaluation;
-use crate::http::dto::jobs::{JobListStub, JobSummary};
-use crate::model::draft::{JobDraft, PeriodicDraft};
-use crate::model::{Periodic, Timestamp};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Call, Client, escape};
+use crate::json::FormatFlags;
+use crate::output::{Pairs, Table, section, table};
+use crate::{format, hint, lookup, show};
+use tumen_admission::draft::{JobDraft, PeriodicDraft};
+use tumen_dto::alloc::AllocListStub;
+use tumen_dto::deployment::Deployment;
+use tumen_dto::eval::Evaluation;
+use tumen_dto::jobs::{JobListStub, JobSummary};
+use tumen_model::{Periodic, Timestamp};
 
 /// Show a job, or list all jobs
 #[derive(Debug, clap::Args)]

@@ -1,12 +1,12 @@
 //! `job stop`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::monitor::{self, MonitorFlags};
-use crate::cli::{lookup, values};
-use crate::http::dto::jobs::{JobDeregisterResponse, JobListStub};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, escape};
+use crate::monitor::{self, MonitorFlags};
+use crate::{lookup, values};
+use tumen_dto::jobs::{JobDeregisterResponse, JobListStub};
 
 /// Stop running jobs
 #[derive(Debug, clap::Args)]

@@ -1,12 +1,12 @@
 //! `job tag …`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::http_client::escape;
-use crate::cli::{lookup, values};
-use crate::http::dto::jobs::{JobTagRequest, JobTagResponse};
-use crate::model::draft::JobDraft;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::http_client::escape;
+use crate::{lookup, values};
+use tumen_admission::draft::JobDraft;
+use tumen_dto::jobs::{JobTagRequest, JobTagResponse};
 
 const ATTEMPT: &str = "Error tagging job version";
 

@@ -1,13 +1,13 @@
 //! `job validate`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::jobfile::{self, JobFile, JobFileFlags};
-use crate::http::dto::convert;
-use crate::http::dto::jobs::{JobValidateRequest, JobValidateResponse};
-use crate::model::canonicalize::CanonicalDefaults;
-use crate::model::validation_error;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::jobfile::{self, JobFile, JobFileFlags};
+use tumen_admission::canonicalize::CanonicalDefaults;
+use tumen_dto::convert;
+use tumen_dto::jobs::{JobValidateRequest, JobValidateResponse};
+use tumen_model::validation_error;
 
 /// Check a job file
 ///

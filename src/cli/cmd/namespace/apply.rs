@@ -5,13 +5,13 @@ use std::path::Path;
 
 use serde::Deserialize;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::spec_file::{self, text, texts};
-use crate::http::dto;
-use crate::http::dto::misc::{Namespace, NamespaceCapabilities, NamespaceNodePoolConfiguration};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, escape};
+use crate::spec_file::{self, text, texts};
+use tumen_dto as dto;
+use tumen_dto::misc::{Namespace, NamespaceCapabilities, NamespaceNodePoolConfiguration};
 
 const ATTEMPT: &str = "Error applying namespace";
 

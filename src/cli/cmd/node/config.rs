@@ -1,8 +1,8 @@
 //! `node config`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
 
 /// Show or change a client's list of servers
 #[derive(Debug, clap::Args)]

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, Response};
-use crate::cli::{lookup, values};
-use crate::http::dto::alloc::Allocation;
-use crate::http::dto::node::{DrainSpec, Node, NodeDrainRequest};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, Response};
+use crate::{lookup, values};
+use tumen_dto::alloc::Allocation;
+use tumen_dto::node::{DrainSpec, Node, NodeDrainRequest};
 
 /// The wait of a blocking query.
 const WAIT: Duration = Duration::from_secs(5);
@@ -286,7 +286,7 @@ fn changes(seen: &mut BTreeMap<String, AllocState>, allocs: &[Allocation]) -> Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::dto::alloc::DesiredTransition;
+    use tumen_dto::alloc::DesiredTransition;
 
     #[test]
     fn changes_are_reported_once() {

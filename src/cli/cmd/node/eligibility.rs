@@ -1,10 +1,10 @@
 //! `node eligibility`
 
 use super::drain::NodeArg;
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::http::dto::node::NodeEligibilityRequest;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use tumen_dto::node::NodeEligibilityRequest;
 
 /// Enable or disable scheduling on a node
 #[derive(Debug, clap::Args)]

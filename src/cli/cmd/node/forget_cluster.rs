@@ -1,8 +1,8 @@
 //! `node forget-cluster`
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
 
 /// Let the node of the queried agent join another cluster
 ///

@@ -5,13 +5,13 @@ use std::cmp::Reverse;
 use serde_json::Value;
 
 use super::meta::full_id;
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::format;
-use crate::cli::json::FormatFlags;
-use crate::cli::output::table;
-use crate::http::dto::client::{NodeIdentity, NodeIdentityRequest};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::format;
+use crate::json::FormatFlags;
+use crate::output::table;
+use tumen_dto::client::{NodeIdentity, NodeIdentityRequest};
 
 commands! {
     /// `node identity …`

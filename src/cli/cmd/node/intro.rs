@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, ErrorContext, OK};
-use crate::cli::json::FormatFlags;
-use crate::cli::values;
-use crate::http::dto::acl::{IntroductionRequest, IntroductionResponse};
-use crate::http::dto::time::DurationString;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandResult, ErrorContext, OK};
+use crate::json::FormatFlags;
+use crate::values;
+use tumen_dto::acl::{IntroductionRequest, IntroductionResponse};
+use tumen_dto::time::DurationString;
 
 commands! {
     /// `node intro …`

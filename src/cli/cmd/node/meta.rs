@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::status::pairs;
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::Client;
-use crate::cli::json::FormatFlags;
-use crate::cli::lookup;
-use crate::cli::output::bold;
-use crate::http::dto::client::{NodeMetadata, NodeMetadataRequest};
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::Client;
+use crate::json::FormatFlags;
+use crate::lookup;
+use crate::output::bold;
+use tumen_dto::client::{NodeMetadata, NodeMetadataRequest};
 
 commands! {
     /// `node meta …`

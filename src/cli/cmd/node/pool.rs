@@ -3,18 +3,18 @@
 use hcl_edit::structure::Structure;
 
 use super::status::{self, pairs};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::format;
-use crate::cli::http_client::{Client, PageFlags, Response, escape};
-use crate::cli::json::FormatFlags;
-use crate::cli::lookup::{self, Found};
-use crate::cli::output::{Pairs, section, table};
-use crate::cli::spec_file::{self, string};
-use crate::http::dto::jobs::JobListStub;
-use crate::http::dto::node::{NodeListStub, NodePool};
-use crate::model::duration;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::format;
+use crate::http_client::{Client, PageFlags, Response, escape};
+use crate::json::FormatFlags;
+use crate::lookup::{self, Found};
+use crate::output::{Pairs, section, table};
+use crate::spec_file::{self, string};
+use tumen_dto::jobs::JobListStub;
+use tumen_dto::node::{NodeListStub, NodePool};
+use tumen_model::duration;
 
 const EXAMPLE: &str = include_str!("pool.nomad.hcl");
 

@@ -1,12 +1,12 @@
 //! `node remove`
 
 use super::drain::{DrainArgs, NodeArg, drain};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::values;
-use crate::http::dto::node::Node;
-use crate::model::member_name::MEMBER_ATTRIBUTE;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::values;
+use tumen_dto::node::Node;
+use tumen_model::member_name::MEMBER_ATTRIBUTE;
 
 /// Drain a node and take it out of the cluster for good
 ///

@@ -1,10 +1,10 @@
 //! Formats the resource usage of a node and its allocations.
 
-use crate::cli::format::{bytes, mebibytes};
-use crate::cli::output::{Pairs, section, table};
-use crate::http::dto::alloc::Allocation;
-use crate::http::dto::client::{AllocResourceUsage, DiskStats, HostStats};
-use crate::http::dto::node::Node;
+use crate::format::{bytes, mebibytes};
+use crate::output::{Pairs, section, table};
+use tumen_dto::alloc::Allocation;
+use tumen_dto::client::{AllocResourceUsage, DiskStats, HostStats};
+use tumen_dto::node::Node;
 
 /// The resources available to allocations: CPU in MHz, memory and disk in MB.
 pub struct Capacity {

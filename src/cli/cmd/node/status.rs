@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use super::stats::{self, Capacity};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::cmd::job::StatusFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, PageFlags};
-use crate::cli::json::FormatFlags;
-use crate::cli::lookup::{self, Found};
-use crate::cli::output::{Pairs, section, table};
-use crate::cli::{format, hint, show};
-use crate::http::dto::alloc::{AllocListStub, Allocation};
-use crate::http::dto::client::HostStats;
-use crate::http::dto::node::{DriverInfo, Node, NodeListStub};
+use crate::api_config::GeneralFlags;
+use crate::cmd::job::StatusFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, PageFlags};
+use crate::json::FormatFlags;
+use crate::lookup::{self, Found};
+use crate::output::{Pairs, section, table};
+use crate::{format, hint, show};
+use tumen_dto::alloc::{AllocListStub, Allocation};
+use tumen_dto::client::HostStats;
+use tumen_dto::node::{DriverInfo, Node, NodeListStub};
 
 /// Show a node, or list all nodes
 #[derive(Debug, Default, clap::Args)]
@@ -89,7 +89,7 @@ pub fn status(ctx: &mut Ctx, args: &StatusArgs) -> CommandResult {
 
 /// The node id of the queried agent.
 pub fn own_id(client: &Client) -> Result<String, CommandError> {
-    let about: crate::http::dto::agent::AgentSelf = client
+    let about: tumen_dto::agent::AgentSelf = client
         .get("/v1/agent/self")
         .read()
         .context("Error querying agent info")?;

@@ -3,10 +3,10 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::cli::json::pretty;
-use crate::cli::spec_file::{self, text};
-use crate::http::dto;
-use crate::http::dto::quota::{QuotaLimit, QuotaResources, QuotaSpec};
+use crate::json::pretty;
+use crate::spec_file::{self, text};
+use tumen_dto as dto;
+use tumen_dto::quota::{QuotaLimit, QuotaResources, QuotaSpec};
 
 pub(super) const EXAMPLE: &str = include_str!("spec.hcl");
 

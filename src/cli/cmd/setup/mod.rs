@@ -2,9 +2,9 @@
 
 mod vault;
 
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandResult, OK};
-use crate::cli::output::table;
+use crate::context::Ctx;
+use crate::error::{CommandResult, OK};
+use crate::output::table;
 
 commands! {
     /// `setup …`

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::cli::api_config::{ApiConfig, GeneralFlags};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{ApiError, Client};
-use crate::cli::json;
+use crate::api_config::{ApiConfig, GeneralFlags};
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{ApiError, Client};
+use crate::json;
 
 /// The path of the auth method that agents use by default.
 const METHOD: &str = "jwt-nomad";

@@ -2,11 +2,11 @@
 
 use std::io::ErrorKind;
 
-use crate::cli::error::CommandError;
-use crate::model::error_chain;
-use crate::testnet::down::DownError;
-use crate::testnet::registry::RegistryError;
-use crate::testnet::up::UpError;
+use crate::error::CommandError;
+use tumen_model::error_chain;
+use tumen_testnet::down::DownError;
+use tumen_testnet::registry::RegistryError;
+use tumen_testnet::up::UpError;
 
 /// Why a testnet or node did not start, with hints.
 pub fn up_error(error: &UpError) -> CommandError {

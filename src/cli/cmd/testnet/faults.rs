@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use super::{TestnetFlags, capital, capitalized, registry_error, up_error};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::values;
-use crate::env::faults::Link;
-use crate::env::real::RealEntropy;
-use crate::model::duration;
-use crate::testnet::Starter;
-use crate::testnet::action::{self, ActionError, ActionRunner, TestnetAction, parse_percentage};
-use crate::testnet::faults::FaultError;
-use crate::testnet::node_selector::NodeSelector;
-use crate::testnet::node_signal::{NodeSignal, NodeSignalError};
-use crate::testnet::status::{PAUSED, status as look};
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::values;
+use tumen_env::faults::Link;
+use tumen_env::real::RealEntropy;
+use tumen_model::duration;
+use tumen_testnet::Starter;
+use tumen_testnet::action::{self, ActionError, ActionRunner, TestnetAction, parse_percentage};
+use tumen_testnet::faults::FaultError;
+use tumen_testnet::node_selector::NodeSelector;
+use tumen_testnet::node_signal::{NodeSignal, NodeSignalError};
+use tumen_testnet::status::{PAUSED, status as look};
 
 /// How arguments select nodes; shown below the help of these commands.
 const NODES: &str = "A node is given by its name, by a pattern such as 'c*', or as leader, \

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::{TestnetFlags, up_error};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::values;
-use crate::testnet::logs::{LogLine, Logs};
-use crate::testnet::up::unknown_node;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::values;
+use tumen_testnet::logs::{LogLine, Logs};
+use tumen_testnet::up::unknown_node;
 
 /// How often `-f` reads new lines.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -11,18 +11,18 @@ pub use errors::{capitalized, down_error, up_error};
 
 use std::path::Path;
 
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::output::{self, table};
-use crate::cli::values;
-use crate::testnet::down::{TeardownReport, down, remove};
-use crate::testnet::mode::Mode;
-use crate::testnet::registry::{Phase, Role};
-use crate::testnet::signals::Signals;
-use crate::testnet::status::status as look;
-use crate::testnet::topology::{Driver, Topology, TopologyError};
-use crate::testnet::up::UpError;
-use crate::testnet::{Record, Registry, Starter};
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::output::{self, table};
+use crate::values;
+use tumen_testnet::down::{TeardownReport, down, remove};
+use tumen_testnet::mode::Mode;
+use tumen_testnet::registry::{Phase, Role};
+use tumen_testnet::signals::Signals;
+use tumen_testnet::status::status as look;
+use tumen_testnet::topology::{Driver, Topology, TopologyError};
+use tumen_testnet::up::UpError;
+use tumen_testnet::{Record, Registry, Starter};
 
 /// The default name of a testnet.
 const DEFAULT: &str = "default";

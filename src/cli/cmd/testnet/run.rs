@@ -4,19 +4,19 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::{DataDir, INTERRUPTED, ModeFlag, capitalized, down_error, registry_error, up_error};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::output::bold;
-use crate::cli::values;
-use crate::env::Entropy;
-use crate::env::real::RealEntropy;
-use crate::testnet::Registry;
-use crate::testnet::mode::Mode;
-use crate::testnet::scenario::{
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::output::bold;
+use crate::values;
+use tumen_env::Entropy;
+use tumen_env::real::RealEntropy;
+use tumen_testnet::Registry;
+use tumen_testnet::mode::Mode;
+use tumen_testnet::scenario::{
     Scenario, ScenarioError, ScenarioReport, ScenarioRunError, ScenarioRunner,
 };
-use crate::testnet::signals::Signals;
-use crate::testnet::topology::Driver;
+use tumen_testnet::signals::Signals;
+use tumen_testnet::topology::Driver;
 
 /// The range of random seeds, which are short enough to type.
 const SEEDS: std::ops::Range<u64> = 1..1_000_000;

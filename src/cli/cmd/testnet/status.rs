@@ -5,15 +5,15 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{DataDir, address, phase, pick, registry_error};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::json::pretty;
-use crate::cli::monitor::block::Block;
-use crate::cli::output::{bold, table};
-use crate::testnet::registry::{NodeRecord, RegistryError};
-use crate::testnet::status::{NodeReport, PAUSED, status as look};
-use crate::testnet::view::{self, View};
-use crate::testnet::{Record, Registry};
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::json::pretty;
+use crate::monitor::block::Block;
+use crate::output::{bold, table};
+use tumen_testnet::registry::{NodeRecord, RegistryError};
+use tumen_testnet::status::{NodeReport, PAUSED, status as look};
+use tumen_testnet::view::{self, View};
+use tumen_testnet::{Record, Registry};
 
 /// How often `-watch` queries the nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -225,9 +225,9 @@ fn live_page(registry: &Registry, record: &Record, nodes: &[NodeStatus]) -> Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testnet::address::Addrs;
-    use crate::testnet::registry::Role;
-    use crate::testnet::view::Raft;
+    use tumen_testnet::address::Addrs;
+    use tumen_testnet::registry::Role;
+    use tumen_testnet::view::Raft;
 
     #[test]
     fn the_summary_omits_the_index() {

@@ -3,10 +3,10 @@
 use uuid::Uuid;
 
 use super::{info, lifetime, write};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::env::Env;
-use crate::env::tls::{SubjectPart, create_authority};
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use tumen_env::Env;
+use tumen_env::tls::{SubjectPart, create_authority};
 
 commands! {
     /// `tls ca …`

@@ -3,10 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::{info, lifetime, write};
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::env::tls::{Authority, Names};
-use crate::model::error_chain;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use tumen_env::tls::{Authority, Names};
+use tumen_model::error_chain;
 
 commands! {
     /// `tls cert …`

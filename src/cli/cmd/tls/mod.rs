@@ -9,11 +9,11 @@ use std::path::Path;
 
 use jiff::Timestamp;
 
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::output::table;
-use crate::env::tls::{Certificate, Issued, Lifetime, certificates};
-use crate::model::error_chain;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::output::table;
+use tumen_env::tls::{Certificate, Issued, Lifetime, certificates};
+use tumen_model::error_chain;
 
 commands! {
     /// `tls …`

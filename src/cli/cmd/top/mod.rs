@@ -10,13 +10,13 @@ use rustix::termios::{self, OptionalActions, SpecialCodeIndex};
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::usage::{MEASURED_MAX, Row};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::format;
-use crate::cli::http_client::Client;
-use crate::cli::output::table;
-use crate::cli::raw_mode::RawMode;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::format;
+use crate::http_client::Client;
+use crate::output::table;
+use crate::raw_mode::RawMode;
 
 /// The time between two measurements, in tenths of a second.
 const REFRESH: u8 = 20;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
 
-use crate::cli::error::{CommandError, ErrorContext};
-use crate::cli::http_client::Client;
+use crate::error::{CommandError, ErrorContext};
+use crate::http_client::Client;
 
 /// How many allocations or nodes are measured: each needs a request.
 pub const MEASURED_MAX: usize = 500;

@@ -1,8 +1,8 @@
 //! `var init`
 
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, OK};
-use crate::cli::spec_file::write_example;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, OK};
+use crate::spec_file::write_example;
 
 const HCL: &str = include_str!("spec.nv.hcl");
 const JSON: &str = include_str!("spec.nv.json");

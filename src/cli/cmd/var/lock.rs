@@ -7,15 +7,15 @@ use hyper::StatusCode;
 use tokio::process::{Child, Command};
 
 use super::{api_path, spec};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext};
-use crate::cli::http_client::{ApiError, Client};
-use crate::cli::values;
-use crate::http::dto::time::DurationString;
-use crate::http::dto::variable::{Variable, VariableLock};
-use crate::model::variable::{LOCK_DELAY, LOCK_TTL};
-use crate::testnet::signals::Signals;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext};
+use crate::http_client::{ApiError, Client};
+use crate::values;
+use tumen_dto::time::DurationString;
+use tumen_dto::variable::{Variable, VariableLock};
+use tumen_model::variable::{LOCK_DELAY, LOCK_TTL};
+use tumen_testnet::signals::Signals;
 
 /// How often to ask whether the lock is free.
 const ACQUIRE_INTERVAL: Duration = Duration::from_secs(1);

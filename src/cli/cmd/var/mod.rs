@@ -9,10 +9,10 @@ mod write;
 
 use hyper::StatusCode;
 
-use crate::cli::context::Ctx;
-use crate::cli::error::CommandError;
-use crate::cli::http_client::{Response, escape};
-use crate::http::dto::variable::Variable;
+use crate::context::Ctx;
+use crate::error::CommandError;
+use crate::http_client::{Response, escape};
+use tumen_dto::variable::Variable;
 
 commands! {
     /// `var …`

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::cli::context::Ctx;
-use crate::cli::error::CommandError;
-use crate::cli::format::quoted;
-use crate::cli::output::{Pairs, section};
-use crate::cli::template;
-use crate::http::dto::variable::{Variable, VariableLock};
+use crate::context::Ctx;
+use crate::error::CommandError;
+use crate::format::quoted;
+use crate::output::{Pairs, section};
+use crate::template;
+use tumen_dto::variable::{Variable, VariableLock};
 
 /// Selects the format of a variable.
 #[derive(Clone, Debug, Default, clap::Args)]

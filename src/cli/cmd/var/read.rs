@@ -4,13 +4,13 @@ use serde_json::Value;
 
 use super::api_path;
 use super::output::{Format, OutputFlags, render};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::PageFlags;
-use crate::cli::output::table;
-use crate::cli::{hint, json, template};
-use crate::http::dto::variable::Variable;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::PageFlags;
+use crate::output::table;
+use crate::{hint, json, template};
+use tumen_dto::variable::Variable;
 
 /// Show a variable
 #[derive(Debug, clap::Args)]

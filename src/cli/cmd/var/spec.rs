@@ -4,12 +4,12 @@ use std::path::Path;
 
 use serde_json::{Map, Value};
 
-use crate::cli::context::Ctx;
-use crate::cli::error::CommandError;
-use crate::http::dto::variable::Variable;
-use crate::jobspec::render::error_lines;
-use crate::jobspec::{Source, values};
-use crate::model::text::decode_text;
+use crate::context::Ctx;
+use crate::error::CommandError;
+use tumen_dto::variable::Variable;
+use tumen_jobspec::render::error_lines;
+use tumen_jobspec::{Source, values};
+use tumen_model::text::decode_text;
 
 /// Reads the arguments of `var put` and `var lock`: a path, a reference to a specification (`@FILE`
 /// or `-`), or both. Returns the variable and the other arguments.

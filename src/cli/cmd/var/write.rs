@@ -4,11 +4,11 @@ use hyper::StatusCode;
 
 use super::output::{Format, OutputFlags, render};
 use super::{api_path, conflict, spec};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::values;
-use crate::http::dto::variable::Variable;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::values;
+use tumen_dto::variable::Variable;
 
 /// Create or update a variable
 ///

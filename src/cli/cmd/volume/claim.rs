@@ -1,13 +1,13 @@
 //! `volume claim …`
 
 use super::short;
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::{Client, escape};
-use crate::cli::json::FormatFlags;
-use crate::cli::output::table;
-use crate::http::dto::volume::VolumeClaim;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::{Client, escape};
+use crate::json::FormatFlags;
+use crate::output::table;
+use tumen_dto::volume::VolumeClaim;
 
 commands! {
     /// `volume claim …`

@@ -2,7 +2,7 @@
 
 use super::connections::{OK, respond};
 use super::*;
-use crate::env::tls::{self, Certificate, Identity, Lifetime};
+use tumen_env::tls::{self, Certificate, Identity, Lifetime};
 
 /// Accepts a connection with a certificate for `instance`, which nobody has signed.
 async fn accept_tls(env: &Env, listener: &dyn Listener) -> std::io::Result<Conn> {

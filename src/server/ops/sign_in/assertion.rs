@@ -4,13 +4,13 @@ use std::path::Path;
 
 use serde_json::json;
 
-use crate::auth::assertion::{SigningKey, thumbprint};
-use crate::auth::jwt;
-use crate::env::disk::read_all;
-use crate::model::client_assertion::{AssertionKey, ClientAssertion, PrivateKey};
-use crate::model::sign_in::AuthConfig;
-use crate::rpc::api::ApiError;
-use crate::server::{Ctx, identity, secrets};
+use crate::{Ctx, identity, secrets};
+use tumen_auth::assertion::{SigningKey, thumbprint};
+use tumen_auth::jwt;
+use tumen_env::disk::read_all;
+use tumen_model::client_assertion::{AssertionKey, ClientAssertion, PrivateKey};
+use tumen_model::sign_in::AuthConfig;
+use tumen_rpc::api::ApiError;
 
 /// How long a token is valid, in seconds.
 const TTL: i64 = 300;

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::env::fetch::{Fetch, Trust};
-use crate::rpc::api::ApiError;
-use crate::server::Ctx;
+use crate::Ctx;
+use tumen_env::fetch::{Fetch, Trust};
+use tumen_rpc::api::ApiError;
 
 /// How long a document is used.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(300);

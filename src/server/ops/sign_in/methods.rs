@@ -5,17 +5,17 @@ use std::time::Duration;
 use url::Url;
 
 use super::{assertion, bad_request};
-use crate::auth::claims::Attributes;
-use crate::auth::jwt::Algorithm;
-use crate::auth::{jwk, name_template};
-use crate::env::tls;
-use crate::model::client_assertion::ClientAssertion;
-use crate::model::sign_in::{AuthConfig, AuthKind, AuthMethod, AuthMethodRequest, REDACTED};
-use crate::model::validation_error::multierror;
-use crate::model::{Index, duration};
-use crate::rpc::api::ApiError;
-use crate::server::Ctx;
-use crate::state::Snapshot;
+use crate::Ctx;
+use tumen_auth::claims::Attributes;
+use tumen_auth::jwt::Algorithm;
+use tumen_auth::{jwk, name_template};
+use tumen_env::tls;
+use tumen_model::client_assertion::ClientAssertion;
+use tumen_model::sign_in::{AuthConfig, AuthKind, AuthMethod, AuthMethodRequest, REDACTED};
+use tumen_model::validation_error::multierror;
+use tumen_model::{Index, duration};
+use tumen_rpc::api::ApiError;
+use tumen_state::Snapshot;
 
 /// The names of tokens if the method does not say otherwise.
 const TOKEN_NAME: &str = "${auth_method_type}-${auth_method_name}";

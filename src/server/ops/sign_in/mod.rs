@@ -12,18 +12,18 @@ mod verify;
 
 use serde_json::{Map, Value};
 
-pub(in crate::server) use documents::DocumentCache;
+pub(crate) use documents::DocumentCache;
 
 use super::{CallCtx, acl};
-use crate::auth::claims::Attributes;
-use crate::model::access::Secret;
-use crate::model::acl::{AclObjects, AclToken};
-use crate::model::sign_in::{AuthKind, AuthMethod, SignInObjects, SignInRead, SignInWrite};
-use crate::model::{ClusterView, Index};
-use crate::rpc::api::{ApiError, CallResponse};
-use crate::server::Ctx;
-use crate::state::Snapshot;
-use crate::state::acl_command::{AclChange, AclGarbage};
+use crate::Ctx;
+use tumen_auth::claims::Attributes;
+use tumen_model::access::Secret;
+use tumen_model::acl::{AclObjects, AclToken};
+use tumen_model::sign_in::{AuthKind, AuthMethod, SignInObjects, SignInRead, SignInWrite};
+use tumen_model::{ClusterView, Index};
+use tumen_rpc::api::{ApiError, CallResponse};
+use tumen_state::Snapshot;
+use tumen_state::acl_command::{AclChange, AclGarbage};
 
 /// The longest name of a token, in bytes.
 const NAME_MAX: usize = 256;

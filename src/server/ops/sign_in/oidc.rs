@@ -18,12 +18,12 @@ use uuid::Uuid;
 
 use super::verify::{Provider, id_token};
 use super::{assertion, bad_request};
-use crate::env::fetch::{Fetch, Trust};
-use crate::model::Timestamp;
-use crate::model::root_key::RootKey;
-use crate::model::sign_in::{AuthConfig, OidcAnswer, OidcRequest};
-use crate::rpc::api::ApiError;
-use crate::server::{Ctx, secrets};
+use crate::{Ctx, secrets};
+use tumen_env::fetch::{Fetch, Trust};
+use tumen_model::Timestamp;
+use tumen_model::root_key::RootKey;
+use tumen_model::sign_in::{AuthConfig, OidcAnswer, OidcRequest};
+use tumen_rpc::api::ApiError;
 
 /// How long a user may take to sign in at the provider, in nanoseconds.
 const ATTEMPT_MAX: i64 = 600_000_000_000;

@@ -1,15 +1,15 @@
 //! Binding rules: checks them before they are stored, and applies them.
 
 use super::{bad_request, not_found};
-use crate::auth::claims::Attributes;
-use crate::auth::name_template;
-use crate::model::Index;
-use crate::model::acl::RoleLink;
-use crate::model::sign_in::{AuthMethod, BindKind, BindingRule, BindingRuleRequest};
-use crate::model::validation_error::multierror;
-use crate::rpc::api::ApiError;
-use crate::server::Ctx;
-use crate::state::Snapshot;
+use crate::Ctx;
+use tumen_auth::claims::Attributes;
+use tumen_auth::name_template;
+use tumen_model::Index;
+use tumen_model::acl::RoleLink;
+use tumen_model::sign_in::{AuthMethod, BindKind, BindingRule, BindingRuleRequest};
+use tumen_model::validation_error::multierror;
+use tumen_rpc::api::ApiError;
+use tumen_state::Snapshot;
 
 /// The longest description, in bytes.
 const DESCRIPTION_MAX: usize = 256;

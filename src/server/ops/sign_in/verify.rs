@@ -4,12 +4,12 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::documents::{AGE_MAX, AGE_MAX_INCOMPLETE, document};
-use crate::auth::claims::{self, Expected};
-use crate::auth::jwk::{self, PublicKey};
-use crate::auth::jwt::{Algorithm, Jwt, JwtError};
-use crate::model::sign_in::AuthConfig;
-use crate::rpc::api::ApiError;
-use crate::server::Ctx;
+use crate::Ctx;
+use tumen_auth::claims::{self, Expected};
+use tumen_auth::jwk::{self, PublicKey};
+use tumen_auth::jwt::{Algorithm, Jwt, JwtError};
+use tumen_model::sign_in::AuthConfig;
+use tumen_rpc::api::ApiError;
 
 /// What a provider says about itself at `.well-known/openid-configuration`.
 #[derive(Clone, Debug, Deserialize)]

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use url::{Url, form_urlencoded};
 
 use super::*;
-use crate::auth::testing::Issuer;
+use tumen_auth::testing::Issuer;
 
 pub(super) const URL: &str = "http://10.9.9.9:80";
 
@@ -120,7 +120,7 @@ impl Provider {
 }
 
 /// Reads a request with its body.
-async fn read(conn: &mut crate::env::Conn) -> String {
+async fn read(conn: &mut tumen_env::Conn) -> String {
     let mut request = String::new();
     loop {
         let mut part = [0; 4096];

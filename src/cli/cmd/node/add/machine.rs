@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use super::AddArgs;
-use crate::cli::error::CommandError;
+use crate::error::CommandError;
 
 /// The exit code of ssh if it could not connect.
 const SSH_FAILED: i32 = 255;

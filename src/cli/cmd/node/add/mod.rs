@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 use sha2::{Digest, Sha256};
 
 use self::machine::{Facts, Machine};
-use crate::cli::api_config::GeneralFlags;
-use crate::cli::context::Ctx;
-use crate::cli::error::{CommandError, CommandResult, ErrorContext, OK};
-use crate::cli::http_client::Client;
-use crate::http::dto::join_token::{JoinToken as TokenJson, JoinTokenRequest};
-use crate::http::dto::node::NodeListStub;
-use crate::http::dto::operator::RaftConfiguration;
-use crate::http::dto::time::DurationString;
-use crate::model::JoinToken;
-use crate::model::member_name::MEMBER_ATTRIBUTE;
+use crate::api_config::GeneralFlags;
+use crate::context::Ctx;
+use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::http_client::Client;
+use tumen_dto::join_token::{JoinToken as TokenJson, JoinTokenRequest};
+use tumen_dto::node::NodeListStub;
+use tumen_dto::operator::RaftConfiguration;
+use tumen_dto::time::DurationString;
+use tumen_model::JoinToken;
+use tumen_model::member_name::MEMBER_ATTRIBUTE;
 
 const CHECK: &str = include_str!("check.sh");
 const INSTALL: &str = include_str!("install.sh");
@@ -358,7 +358,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("tumen.hcl");
         std::fs::write(&path, &text).unwrap();
-        let valid = crate::agent::command::validate(&[path.display().to_string()]);
+        let valid = tumen_agent::command::validate(&[path.display().to_string()]);
         assert_eq!(valid, 0, "{text}");
         assert!(!text.contains("tumen-join-"));
     }

@@ -4,8 +4,8 @@ use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 
 use super::*;
-use crate::model::client_assertion::{AssertionKey, ClientAssertion, PrivateKey};
-use crate::server::identity;
+use crate::identity;
+use tumen_model::client_assertion::{AssertionKey, ClientAssertion, PrivateKey};
 
 const REDIRECT: &str = "http://localhost:4649/oidc/callback";
 
@@ -34,7 +34,7 @@ fn method(key: AssertionKey) -> AuthMethodRequest {
 }
 
 fn private_key() -> PrivateKey {
-    let der = crate::env::Env::sim(1).entropy.rsa_key();
+    let der = tumen_env::Env::sim(1).entropy.rsa_key();
     let text = BASE64_STANDARD.encode(der);
     let pem = format!("-----BEGIN PRIVATE KEY-----\n{text}\n-----END PRIVATE KEY-----\n");
     PrivateKey {
@@ -106,7 +106,7 @@ async fn the_cluster_proves_who_it_is_with_a_signed_token() {
         );
         assert_eq!(claims["aud"], provider::URL);
         if is_own {
-            let (ctx, token) = (&cluster.server.ctx, crate::model::Jwt(token.into()));
+            let (ctx, token) = (&cluster.server.ctx, tumen_model::Jwt(token.into()));
             let signed = identity::verified::<Value>(ctx, &ctx.snapshot(), &token);
             assert_eq!(signed, Some(claims));
         }

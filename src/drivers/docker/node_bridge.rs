@@ -1,0 +1,168 @@
+//! The engine's network in which the groups with `mode = "bridge"` are, and other containers that
+//! look up names of the cluster.
+//!
+//! Containers in a network of its own ask the engine for names, and the engine asks those servers
+//! that it is given, one after the other: first the agent's, then the machine's. So other names are
+//! found even while no agent runs.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+
+use bollard::models::{self, NetworkCreateRequest};
+use hyper::Method;
+use serde::Deserialize;
+
+use super::engine::{EngineError, escaped};
+use super::{Inner, labels};
+use crate::network::resolver;
+
+/// The option with the size of packets. The engine is configured with it for the default network
+/// only.
+const MTU: &str = "com.docker.network.driver.mtu";
+
+/// A network of the engine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct NodeBridge {
+    pub(super) name: String,
+    /// This machine's address in it.
+    pub(super) gateway: Option<IpAddr>,
+    /// The name servers of its containers. Empty: those that the engine chooses.
+    pub(super) dns: Vec<String>,
+}
+
+impl NodeBridge {
+    /// For containers that the engine connects to nothing.
+    pub(super) fn none() -> Self {
+        Self {
+            name: "none".to_string(),
+            gateway: None,
+            dns: Vec::new(),
+        }
+    }
+}
+
+/// The engine's description of a network.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct NetworkInfo {
+    #[serde(rename = "IPAM")]
+    ipam: Ipam,
+    options: Option<HashMap<String, String>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Ipam {
+    config: Option<Vec<IpamConfig>>,
+}
+
+/// Its other values may have any type.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct IpamConfig {
+    gateway: Option<String>,
+}
+
+impl NetworkInfo {
+    /// The machine's own address in the network, for IPv4 if there is one.
+    pub(super) fn gateway(&self) -> Option<String> {
+        let config = self.ipam.config.as_ref()?;
+        let gateways = config.iter().filter_map(|c| c.gateway.clone());
+        gateways.min_by_key(|address| address.contains(':'))
+    }
+}
+
+impl Inner {
+    pub(super) fn bridge_name(&self) -> String {
+        format!("nomad_{}", self.node.id.short())
+    }
+
+    pub(super) async fn network_info(&self, name: &str) -> Result<NetworkInfo, EngineError> {
+        self.engine
+            .get(&format!("/networks/{}", escaped(name)))
+            .await
+    }
+
+    /// The network of this node's groups. It is created if there is none.
+    pub(super) async fn node_bridge(&self) -> Result<NodeBridge, EngineError> {
+        let mut known = self.bridge.lock().await;
+        if let Some(bridge) = &*known {
+            return Ok(bridge.clone());
+        }
+        let name = self.bridge_name();
+        let found = match self.network_info(&name).await {
+            Err(error) if error.is_status(404) => {
+                self.create_bridge(&name).await?;
+                self.network_info(&name).await?
+            }
+            found => found?,
+        };
+        let gateway = found.gateway().and_then(|text| text.parse().ok());
+        let bridge = NodeBridge {
+            name,
+            gateway,
+            dns: match (gateway, &self.gateways) {
+                (Some(gateway), Some(gateways)) => {
+                    resolver::serve(&*self.clock, gateways, gateway).await
+                }
+                _ => Vec::new(),
+            },
+        };
+        *known = Some(bridge.clone());
+        Ok(bridge)
+    }
+
+    async fn create_bridge(&self, name: &str) -> Result<(), EngineError> {
+        let default = self.network_info("bridge").await.unwrap_or_default();
+        let mut options = default.options.unwrap_or_default();
+        options.retain(|option, _| option == MTU);
+        let label = (labels::NODE.to_string(), self.node.id.to_string());
+        let ipam = self.options.bridge_subnet_ipv6.map(|subnet| models::Ipam {
+            config: Some(vec![models::IpamConfig {
+                subnet: Some(subnet.to_string()),
+                ..Default::default()
+            }]),
+            ..Default::default()
+        });
+        let request = NetworkCreateRequest {
+            enable_ipv6: ipam.is_some().then_some(true),
+            ipam,
+            name: name.to_string(),
+            driver: Some("bridge".to_string()),
+            options: Some(options),
+            labels: Some(HashMap::from([label])),
+            ..NetworkCreateRequest::default()
+        };
+        let created = self.engine.api()?.create_network(request).await;
+        created.map(drop).map_err(|e| self.engine.error(e))
+    }
+
+    /// Removes the network, unless an allocation is in it.
+    pub(super) async fn remove_unused_bridge(&self) {
+        if self.bridge.lock().await.take().is_none() {
+            return;
+        }
+        let path = format!("/networks/{}", escaped(&self.bridge_name()));
+        if let Err(error) = self.engine.send(Method::DELETE, &path).await {
+            tracing::debug!(target: "docker", %error, "kept the network of the node");
+        }
+    }
+
+    /// Forgets the network after an error: somebody may have removed it.
+    pub(super) async fn check_bridge_again(&self) {
+        self.bridge.lock().await.take();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_gateway_of_a_network_is_found_beside_other_values() {
+        let json = r#"{"IPAM": {"Config": [{"Subnet": "172.17.0.0/16", "Gateway": "172.17.0.1",
+            "AuxiliaryAddresses": {"router": "172.17.0.9"}}]}}"#;
+        let network: NetworkInfo = serde_json::from_str(json).unwrap();
+        assert_eq!(network.gateway().as_deref(), Some("172.17.0.1"));
+    }
+}

@@ -1,0 +1,302 @@
+//! Builds the root directory of an isolated task: its own directory, with directories of the host
+//! mounted into it.
+//!
+//! The task can write to that directory, also between two starts. So no mount point is found
+//! through a symbolic link.
+
+use std::ffi::CStr;
+use std::fs;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::path::{Component, Path, PathBuf};
+
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
+use rustix::io::Errno;
+use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags};
+use serde::{Deserialize, Serialize};
+
+use tumen_env::real::own_mounts;
+use tumen_model::volume::Propagation;
+
+/// The devices that every task sees.
+const DEVICES: [&str; 6] = ["null", "zero", "full", "random", "urandom", "tty"];
+/// Links in `/dev`.
+const LINKS: [(&str, &str); 5] = [
+    ("ptmx", "pts/ptmx"),
+    ("fd", "/proc/self/fd"),
+    ("stdin", "/proc/self/fd/0"),
+    ("stdout", "/proc/self/fd/1"),
+    ("stderr", "/proc/self/fd/2"),
+];
+/// What root could change the host with, below `/proc`.
+const PROC_READ_ONLY: [&str; 5] = ["bus", "fs", "irq", "sys", "sysrq-trigger"];
+/// What shows secrets of the host to root, below `/proc`.
+const PROC_HIDDEN: [&str; 3] = ["kcore", "keys", "timer_list"];
+
+/// The root of a task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::exec) struct RootSpec {
+    /// The task's directory.
+    pub(in crate::exec) dir: PathBuf,
+    pub(in crate::exec) mounts: Vec<HostMount>,
+    /// The content of `/etc/resolv.conf`, if it differs from the host's: a file.
+    pub(in crate::exec) resolv_conf: Option<PathBuf>,
+    /// Whether `/dev/shm` is that of the host.
+    pub(in crate::exec) host_ipc: bool,
+    /// Whether the task has a network of its own, in which there are no other hosts.
+    pub(in crate::exec) no_network: bool,
+    /// Whether to change the root with `chroot` alone, which also works on a RAM disk.
+    pub(in crate::exec) no_pivot_root: bool,
+}
+
+/// A file or directory of the host that the task sees.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::exec) struct HostMount {
+    pub(in crate::exec) source: PathBuf,
+    pub(in crate::exec) target: PathBuf,
+    pub(in crate::exec) read_only: bool,
+    /// Whether the task can do without it.
+    pub(in crate::exec) optional: bool,
+    pub(in crate::exec) propagation: Propagation,
+}
+
+fn context(what: impl std::fmt::Display) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("could not {what}: {error}"))
+}
+
+/// Builds the root and moves this process into it. The process needs a mount namespace of its own.
+pub(super) fn enter(spec: &RootSpec) -> io::Result<()> {
+    // Mounts of the host still appear here, but not the other way round.
+    let flags = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
+    rustix::mount::mount_change("/", flags)?;
+    let dir = fs::canonicalize(&spec.dir)?;
+    rustix::mount::mount_bind(&dir, &dir)?;
+    let root = Root { dir };
+    root.restrict(Path::new(""), MountFlags::NODEV)?;
+    for mount in &spec.mounts {
+        let what = format!(
+            "mount {} at {}",
+            mount.source.display(),
+            mount.target.display()
+        );
+        root.mount_host(mount).map_err(context(what))?;
+    }
+    root.mount_resolv_conf(spec)
+        .map_err(context("set the DNS servers"))?;
+    root.mount_dev(spec).map_err(context("mount /dev"))?;
+    root.mount_proc().map_err(context("mount /proc"))?;
+    root.mount_sys(spec).map_err(context("mount /sys"))?;
+    // The agent's own files.
+    root.mount_new("private", "tmpfs", MountFlags::RDONLY, c"size=4k,mode=700")?;
+    change_root(&root.dir, spec.no_pivot_root).map_err(context("change the root directory"))
+}
+
+fn change_root(dir: &Path, no_pivot_root: bool) -> io::Result<()> {
+    std::env::set_current_dir(dir)?;
+    if no_pivot_root {
+        rustix::mount::mount_move(".", "/")?;
+        rustix::process::chroot(".")?;
+    } else {
+        // The old root is mounted above the new one, and taken away again.
+        rustix::process::pivot_root(".", ".")?;
+        rustix::mount::unmount(".", UnmountFlags::DETACH)?;
+    }
+    std::env::set_current_dir("/")
+}
+
+/// A root that is being built.
+struct Root {
+    /// Without symbolic links.
+    dir: PathBuf,
+}
+
+impl Root {
+    /// Opens the place for a mount, which is created if it is missing. Follows no links.
+    fn mount_point(&self, path: &Path, is_dir: bool) -> io::Result<OwnedFd> {
+        let parts = path.components().filter_map(|part| match part {
+            Component::Normal(name) => Some(name),
+            Component::RootDir | Component::CurDir | Component::Prefix(_) => None,
+            Component::ParentDir => None,
+        });
+        let parts: Vec<_> = parts.collect();
+        let look = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let mut at = rustix::fs::openat(CWD, &self.dir, look, Mode::empty())?;
+        for (n, name) in parts.iter().enumerate() {
+            let last = n + 1 == parts.len();
+            let flags = if is_dir || !last {
+                match rustix::fs::mkdirat(&at, *name, Mode::from_raw_mode(0o755)) {
+                    Ok(()) | Err(Errno::EXIST) => {}
+                    // A read-only directory of the host may have it.
+                    Err(Errno::ROFS) => {}
+                    Err(error) => return Err(error.into()),
+                }
+                look | OFlags::DIRECTORY
+            } else {
+                let create = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::CLOEXEC;
+                match rustix::fs::openat(&at, *name, create, Mode::from_raw_mode(0o644)) {
+                    Ok(_) | Err(Errno::EXIST | Errno::ROFS) => {}
+                    Err(error) => return Err(error.into()),
+                }
+                look
+            };
+            at = rustix::fs::openat(&at, *name, flags, Mode::empty())?;
+        }
+        Ok(at)
+    }
+
+    fn mount_host(&self, mount: &HostMount) -> io::Result<()> {
+        let source = match fs::metadata(&mount.source) {
+            Ok(found) => found,
+            Err(error) if mount.optional && error.kind() == io::ErrorKind::NotFound => {
+                return Ok(());
+            }
+            Err(error) => return Err(error),
+        };
+        let target = self.mount_point(&mount.target, source.is_dir())?;
+        rustix::mount::mount_bind_recursive(&mount.source, path_of(&target))?;
+        let mut flags = MountFlags::NODEV;
+        flags.set(MountFlags::RDONLY, mount.read_only);
+        self.restrict(&mount.target, flags)?;
+        let propagation = match mount.propagation {
+            Propagation::Private => MountPropagationFlags::PRIVATE,
+            Propagation::HostToTask => return Ok(()),
+            Propagation::Bidirectional => {
+                return Err(io::Error::other(
+                    "bidirectional propagation is not supported",
+                ));
+            }
+        };
+        let mounted = self.mount_point(&mount.target, source.is_dir())?;
+        let propagation = propagation | MountPropagationFlags::REC;
+        Ok(rustix::mount::mount_change(path_of(&mounted), propagation)?)
+    }
+
+    /// Adds flags to the mount at `path` and to those below it.
+    fn restrict(&self, path: &Path, flags: MountFlags) -> io::Result<()> {
+        let relative = path.strip_prefix("/").unwrap_or(path);
+        let top = if relative.as_os_str().is_empty() {
+            self.dir.clone()
+        } else {
+            self.dir.join(relative)
+        };
+        for mount in own_mounts()?.iter().filter(|m| m.path.starts_with(&top)) {
+            let all = flags | MountFlags::BIND | known_flags(&mount.flags);
+            rustix::mount::mount_remount(&mount.path, all, c"")?;
+        }
+        Ok(())
+    }
+
+    /// Mounts a new file system.
+    fn mount_new(
+        &self,
+        path: &str,
+        kind: &str,
+        flags: MountFlags,
+        options: &CStr,
+    ) -> io::Result<()> {
+        let target = self.mount_point(Path::new(path), true)?;
+        let flags = flags | MountFlags::NOSUID | MountFlags::NOEXEC;
+        Ok(rustix::mount::mount(
+            kind,
+            path_of(&target),
+            kind,
+            flags,
+            options,
+        )?)
+    }
+
+    /// Mounts a file or directory of the host at the same path.
+    fn mount_same(&self, path: &str) -> io::Result<()> {
+        let source = Path::new("/").join(path);
+        let target = self.mount_point(Path::new(path), source.is_dir())?;
+        Ok(rustix::mount::mount_bind(&source, path_of(&target))?)
+    }
+
+    fn mount_dev(&self, spec: &RootSpec) -> io::Result<()> {
+        self.mount_new("dev", "tmpfs", MountFlags::NODEV, c"size=64k,mode=755")?;
+        for device in DEVICES {
+            self.mount_same(&format!("dev/{device}"))?;
+        }
+        let options = c"newinstance,ptmxmode=0666,mode=0620";
+        self.mount_new("dev/pts", "devpts", MountFlags::empty(), options)?;
+        let dev = self.mount_point(Path::new("dev"), true)?;
+        for (link, target) in LINKS {
+            rustix::fs::symlinkat(target, &dev, link)?;
+        }
+        if spec.host_ipc && Path::new("/dev/shm").is_dir() {
+            self.mount_same("dev/shm")
+        } else {
+            self.mount_new("dev/shm", "tmpfs", MountFlags::NODEV, c"size=64m,mode=1777")
+        }
+    }
+
+    fn mount_proc(&self) -> io::Result<()> {
+        self.mount_new("proc", "proc", MountFlags::NODEV, c"")?;
+        for name in PROC_READ_ONLY {
+            let path = format!("proc/{name}");
+            if self.dir.join(&path).exists() {
+                let target = self.mount_point(Path::new(&path), self.dir.join(&path).is_dir())?;
+                rustix::mount::mount_bind(path_of(&target), path_of(&target))?;
+                self.restrict(Path::new(&path), MountFlags::RDONLY)?;
+            }
+        }
+        for name in PROC_HIDDEN {
+            let path = format!("proc/{name}");
+            if self.dir.join(&path).exists() {
+                let target = self.mount_point(Path::new(&path), false)?;
+                rustix::mount::mount_bind("/dev/null", path_of(&target))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Programs such as Java read their limits from the cgroups.
+    fn mount_sys(&self, spec: &RootSpec) -> io::Result<()> {
+        self.mount_new("sys", "sysfs", MountFlags::NODEV, c"")?;
+        if spec.no_network {
+            // IFF_UP: a new network has only a loopback interface, which is off.
+            fs::write(self.dir.join("sys/class/net/lo/flags"), "0x1")?;
+        }
+        self.restrict(Path::new("sys"), MountFlags::RDONLY)?;
+        self.mount_host(&HostMount {
+            source: "/sys/fs/cgroup".into(),
+            target: "/sys/fs/cgroup".into(),
+            read_only: true,
+            optional: true,
+            propagation: Propagation::Private,
+        })
+    }
+
+    /// The file is often a link, which is followed inside the new root.
+    fn mount_resolv_conf(&self, spec: &RootSpec) -> io::Result<()> {
+        let Some(file) = &spec.resolv_conf else {
+            return Ok(());
+        };
+        let root = self.mount_point(Path::new(""), true)?;
+        let flags = OFlags::PATH | OFlags::CLOEXEC;
+        let inside = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
+        let target = rustix::fs::openat2(&root, "etc/resolv.conf", flags, Mode::empty(), inside)?;
+        Ok(rustix::mount::mount_bind(file, path_of(&target))?)
+    }
+}
+
+/// A path by which the kernel finds an open file.
+fn path_of(file: &OwnedFd) -> String {
+    format!("/proc/self/fd/{}", file.as_fd().as_raw_fd())
+}
+
+/// The flags that a mount has and must keep.
+fn known_flags(names: &str) -> MountFlags {
+    let known = [
+        ("ro", MountFlags::RDONLY),
+        ("nosuid", MountFlags::NOSUID),
+        ("nodev", MountFlags::NODEV),
+        ("noexec", MountFlags::NOEXEC),
+        ("noatime", MountFlags::NOATIME),
+        ("nodiratime", MountFlags::NODIRATIME),
+        ("relatime", MountFlags::RELATIME),
+    ];
+    let has = |name: &str| names.split(',').any(|n| n == name);
+    let set = known.into_iter().filter(|(name, _)| has(name));
+    set.fold(MountFlags::empty(), |all, (_, flag)| all | flag)
+}

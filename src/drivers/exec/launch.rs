@@ -1,0 +1,379 @@
+//! Decides how a task is launched: its command, user, cgroup and isolation.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
+use serde::{Deserialize, Serialize};
+
+use super::cgroup::{Cgroup, CgroupSpec, Hierarchies, Limits};
+use super::isolation::IsolationSpec;
+use super::isolation::capabilities::Capabilities;
+use super::isolation::root::{HostMount, RootSpec};
+use super::users::{self, User};
+use super::{ExecDriver, Kind, NamespaceMode, PROGRAM, TaskContext};
+use crate::{LogTarget, StartError, TaskDirs, TaskSpec};
+use tumen_env::real::original_file_limit;
+use tumen_model::connect::PROXY_COMMAND;
+use tumen_model::cores::CoreSet;
+use tumen_model::driver_config::{DriverConfig, ExecConfig, RawExecConfig};
+use tumen_model::identity::INTRO_TOKEN;
+use tumen_model::resources::Dns;
+use tumen_model::volume::Propagation;
+
+/// The user of isolated tasks without another one.
+const UNPRIVILEGED: &str = "nobody";
+/// Environment variables of the agent that tasks do not inherit.
+const HIDDEN_ENV: [&str; 13] = [
+    "AWS_ACCESS_KEY_ID",
+    "AWS_SECRET_ACCESS_KEY",
+    "AWS_SESSION_TOKEN",
+    "CONSUL_HTTP_TOKEN",
+    "CONSUL_TOKEN",
+    "GOOGLE_APPLICATION_CREDENTIALS",
+    INTRO_TOKEN,
+    "NOMAD_LICENSE",
+    "NOMAD_TOKEN",
+    // A task must not notify systemd in the agent's place.
+    "NOTIFY_SOCKET",
+    // An agent that runs as a task does not belong to the testnet of this one.
+    "TUMEN_FAULTS",
+    "TUMEN_TOKEN",
+    "VAULT_TOKEN",
+];
+
+/// What a supervisor starts.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct LaunchSpec {
+    pub(super) command: String,
+    pub(super) args: Vec<String>,
+    pub(super) env: BTreeMap<String, String>,
+    /// As the task sees it.
+    pub(super) dir: PathBuf,
+    /// User and group ids; `None`: those of the agent.
+    pub(super) user: Option<(u32, u32)>,
+    pub(super) oom_score_adj: Option<i64>,
+    /// The limit of open files; `None`: that of the agent.
+    pub(super) files: Option<u64>,
+    pub(super) logs: LogTarget,
+    /// `None`: the agent may not create cgroups.
+    pub(super) cgroup: Option<CgroupSpec>,
+    pub(super) isolation: Option<IsolationSpec>,
+    /// The processor cores that the task has for itself. Empty: it may use any.
+    pub(super) cores: CoreSet,
+    /// The network namespace that it shares with others.
+    pub(super) network: Option<PathBuf>,
+}
+
+impl LaunchSpec {
+    pub(super) fn context(&self) -> TaskContext {
+        TaskContext {
+            dir: self.dir.clone(),
+            capabilities: self.isolation.as_ref().map(|i| i.capabilities),
+            cgroup: self.cgroup.as_ref().map(|c| c.group.clone()),
+        }
+    }
+}
+
+impl ExecDriver {
+    /// How to launch a task. `dir` is for the supervisor's files.
+    pub(super) fn plan(&self, spec: &TaskSpec, dir: &Path) -> Result<LaunchSpec, StartError> {
+        match &spec.config {
+            DriverConfig::RawExec(config) if !self.kind.is_isolated() => {
+                self.plan_on_host(spec, config)
+            }
+            DriverConfig::Exec(config) if self.kind.is_isolated() => {
+                self.plan_isolated(spec, config, dir)
+            }
+            DriverConfig::ConnectProxy(_) if self.kind == Kind::ConnectProxy => {
+                self.plan_proxy(spec)
+            }
+            _ => Err(StartError::fatal(format!(
+                "the task's config is not for the driver {}",
+                self.kind.name()
+            ))),
+        }
+    }
+
+    fn plan_on_host(
+        &self,
+        spec: &TaskSpec,
+        config: &RawExecConfig,
+    ) -> Result<LaunchSpec, StartError> {
+        let user = Some(&spec.user).filter(|user| !user.is_empty());
+        let user = user
+            .map(|user| users::find(user, &self.options))
+            .transpose()?;
+        let cgroup = self.cgroup(spec, None);
+        let cgroup = match named_cgroup(config).map_err(StartError::fatal)? {
+            Some(group) => Some(CgroupSpec {
+                group,
+                supervisors: cgroup.map(|c| c.supervisors).unwrap_or_default(),
+                limits: None,
+                cores: CoreSet::new(),
+            }),
+            None => cgroup,
+        };
+        let own = own_file(&spec.dirs, &spec.dirs.task, &config.command);
+        let own = own.map(|file| spec.dirs.task.join(file).display().to_string());
+        Ok(LaunchSpec {
+            command: own.unwrap_or_else(|| config.command.clone()),
+            args: config.args.clone(),
+            env: self.environment(spec, &config.denied_envvars),
+            dir: spec.dirs.task.join(&config.work_dir),
+            user: user.map(|user| (user.id, user.group)),
+            oom_score_adj: config.oom_score_adj,
+            files: original_file_limit(),
+            logs: spec.log_target(),
+            cgroup,
+            isolation: None,
+            cores: spec.cores.clone(),
+            network: spec.shared_network.as_ref().map(|n| n.namespace.clone()),
+        })
+    }
+
+    fn plan_isolated(
+        &self,
+        spec: &TaskSpec,
+        config: &ExecConfig,
+        dir: &Path,
+    ) -> Result<LaunchSpec, StartError> {
+        let user = match spec.user.as_str() {
+            "" => UNPRIVILEGED,
+            user => user,
+        };
+        let User { id, group } = users::find(user, &self.options)?;
+        let (add, drop) = (&config.cap_add, &config.cap_drop);
+        let capabilities = Capabilities::new(&self.options.allow_caps, add, drop);
+        let mode = |own: &str, default| NamespaceMode::parse(own).unwrap_or(default);
+        let pids = mode(&config.pid_mode, self.options.default_pid_mode);
+        let ipc = mode(&config.ipc_mode, self.options.default_ipc_mode);
+        let shared = spec.shared_network.as_ref().map(|n| n.resolv_conf.clone());
+        let resolv_conf = match shared.filter(|file| file.is_file()) {
+            Some(file) => Some(file),
+            None => write_resolv_conf(spec.dns.as_ref(), dir).map_err(|e| {
+                StartError::recoverable(format!("could not write the task's resolv.conf: {e}"))
+            })?,
+        };
+        let root = RootSpec {
+            dir: spec.dirs.task.clone(),
+            mounts: self.mounts(spec),
+            resolv_conf,
+            host_ipc: ipc == NamespaceMode::Host,
+            no_network: spec.no_network,
+            no_pivot_root: self.options.no_pivot_root,
+        };
+        let work_dir = match config.work_dir.as_str() {
+            "" => "/",
+            dir => dir,
+        };
+        Ok(LaunchSpec {
+            command: command_inside(spec, &config.command),
+            args: config.args.clone(),
+            env: self.environment(spec, &[]),
+            dir: work_dir.into(),
+            user: Some((id, group)),
+            oom_score_adj: None,
+            files: original_file_limit(),
+            logs: spec.log_target(),
+            cgroup: self.cgroup(spec, Some(Limits::of(&spec.resources))),
+            isolation: Some(IsolationSpec {
+                root,
+                private_pids: pids == NamespaceMode::Private,
+                capabilities: capabilities.map_err(StartError::fatal)?,
+            }),
+            cores: spec.cores.clone(),
+            network: spec.shared_network.as_ref().map(|n| n.namespace.clone()),
+        })
+    }
+
+    /// How to run this program as a sidecar proxy. It gives up the agent's rights by itself.
+    fn plan_proxy(&self, spec: &TaskSpec) -> Result<LaunchSpec, StartError> {
+        let User { id, group } = users::find(UNPRIVILEGED, &self.options)?;
+        let network = spec.shared_network.as_ref();
+        let network = network.ok_or_else(|| StartError::fatal("a proxy needs a shared network"))?;
+        Ok(LaunchSpec {
+            command: PROGRAM.to_string(),
+            args: vec![PROXY_COMMAND.to_string(), id.to_string(), group.to_string()],
+            env: BTreeMap::new(),
+            dir: spec.dirs.secrets.clone(),
+            user: None,
+            oom_score_adj: None,
+            files: original_file_limit(),
+            logs: spec.log_target(),
+            cgroup: self.cgroup(spec, Some(Limits::of(&spec.resources))),
+            isolation: None,
+            cores: spec.cores.clone(),
+            network: Some(network.namespace.clone()),
+        })
+    }
+
+    /// The cgroup of a task, if the agent can create one.
+    fn cgroup(&self, spec: &TaskSpec, limits: Option<Limits>) -> Option<CgroupSpec> {
+        let parent = &self.options.cgroup_parent;
+        let found = Hierarchies::find().ok()?;
+        found.prepare(parent).ok()?;
+        let name = format!("{}.{}", spec.alloc, spec.task);
+        Some(found.spec(parent, &name, limits, &spec.cores))
+    }
+
+    /// The environment of the task, with variables of the agent.
+    fn environment(&self, spec: &TaskSpec, denied: &[String]) -> BTreeMap<String, String> {
+        let denied = denied.iter().chain(&self.options.denied_envvars);
+        let is_hidden =
+            |name: &str| HIDDEN_ENV.contains(&name) || denied.clone().any(|d| d == name);
+        let mut env: BTreeMap<String, String> = std::env::vars_os()
+            .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
+            .filter(|(name, _)| !is_hidden(name))
+            .collect();
+        env.extend(spec.env.clone());
+        env
+    }
+
+    /// What an isolated task sees of the host, parents first.
+    fn mounts(&self, spec: &TaskSpec) -> Vec<HostMount> {
+        let mount = |source: &Path, target: &str, read_only| HostMount {
+            source: source.to_path_buf(),
+            target: target.into(),
+            read_only,
+            optional: false,
+            propagation: Propagation::Private,
+        };
+        let system = self.options.chroot_env.iter();
+        let system = system.map(|(source, target)| HostMount {
+            optional: true,
+            ..mount(source, &target.display().to_string(), true)
+        });
+        let mut all: Vec<HostMount> = system.collect();
+        all.sort_by(|a, b| a.target.cmp(&b.target));
+        if spec.has_secrets_mount {
+            all.push(mount(&spec.dirs.secrets, "/secrets", false));
+        }
+        all.push(mount(&spec.dirs.alloc, "/alloc", false));
+        // Tasks must not change the log files that the agent writes.
+        all.push(mount(&spec.dirs.logs(), "/alloc/logs", true));
+        all.extend(spec.volumes.iter().map(|volume| HostMount {
+            propagation: volume.mount.propagation,
+            ..mount(
+                Path::new(&volume.source),
+                &volume.mount.destination,
+                volume.mount.read_only,
+            )
+        }));
+        all
+    }
+}
+
+/// The existing cgroup that a job names.
+fn named_cgroup(config: &RawExecConfig) -> Result<Option<Cgroup>, String> {
+    let (v1, v2) = (&config.cgroup_v1_override, &config.cgroup_v2_override);
+    if v1.is_empty() && v2.is_empty() {
+        return Ok(None);
+    }
+    Hierarchies::find()?.named(v1, v2)
+}
+
+/// The command as a path below the task's directory, if it is a file there. The task sees that
+/// directory as `root`. The file is made executable, since downloads are not.
+fn own_file(dirs: &TaskDirs, root: &Path, command: &str) -> Option<PathBuf> {
+    let command = Path::new(command);
+    let files = if command.is_absolute() {
+        vec![command.strip_prefix(root).ok()?.to_path_buf()]
+    } else {
+        vec![Path::new("local").join(command), command.to_path_buf()]
+    };
+    let found = files
+        .into_iter()
+        .find(|file| dirs.task.join(file).is_file())?;
+    if let Err(error) = make_executable(&dirs.task, &found) {
+        tracing::debug!(
+            target: "exec", file = %found.display(), %error, "could not make a command executable"
+        );
+    }
+    Some(found)
+}
+
+/// Adds the permission to execute a file. The task could have replaced it by a link, which is only
+/// followed inside the directory.
+fn make_executable(dir: &Path, file: &Path) -> io::Result<()> {
+    let look = OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let dir = rustix::fs::openat(CWD, dir, look, Mode::empty())?;
+    let inside = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
+    let read = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
+    let file: OwnedFd = rustix::fs::openat2(&dir, file, read, Mode::empty(), inside)?;
+    let mode = Mode::from_raw_mode(rustix::fs::fstat(&file)?.st_mode);
+    let executable = mode | Mode::XUSR | Mode::XGRP | Mode::XOTH;
+    if mode != executable {
+        rustix::fs::fchmod(&file, executable)?;
+    }
+    Ok(())
+}
+
+/// The command for an isolated task: a file of the task or of its volumes, or else a name that is
+/// found by `PATH`.
+fn command_inside(spec: &TaskSpec, command: &str) -> String {
+    let root = Path::new("/");
+    if let Some(file) = own_file(&spec.dirs, root, command) {
+        return root.join(file).display().to_string();
+    }
+    if command.starts_with('/') {
+        return command.to_string();
+    }
+    let mut volumes = spec.volumes.iter();
+    let volume = volumes.find(|v| Path::new(&v.source).join(command).is_file());
+    volume.map_or_else(
+        || command.to_string(),
+        |volume| format!("{}/{command}", volume.mount.destination),
+    )
+}
+
+/// Writes the file for the DNS settings of the group, if it has any.
+fn write_resolv_conf(dns: Option<&Dns>, dir: &Path) -> io::Result<Option<PathBuf>> {
+    let Some(dns) = dns else {
+        return Ok(None);
+    };
+    let file = dir.join("resolv.conf");
+    fs::write(&file, dns.resolv_conf())?;
+    Ok(Some(file))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn commands_of_the_task_come_before_those_in_the_path() {
+        let root = tempfile::tempdir().unwrap();
+        let dirs = TaskDirs::under(root.path(), "web");
+        fs::create_dir_all(&dirs.local).unwrap();
+        fs::write(dirs.local.join("ls"), "").unwrap();
+        fs::write(dirs.task.join("run"), "").unwrap();
+        let find = |command| own_file(&dirs, Path::new("/"), command);
+        assert_eq!(find("ls"), Some("local/ls".into()));
+        assert_eq!(find("local/ls"), Some("local/ls".into()));
+        assert_eq!(find("run"), Some("run".into()));
+        assert_eq!(find("/local/ls"), Some("local/ls".into()));
+        assert_eq!((find("true"), find("/bin/true")), (None, None));
+        let mode = fs::metadata(dirs.task.join("run")).unwrap().permissions();
+        assert_eq!(mode.mode() & 0o111, 0o111);
+    }
+
+    /// The agent runs as root, and a task can create links.
+    #[test]
+    fn files_outside_are_not_made_executable() {
+        let root = tempfile::tempdir().unwrap();
+        let dirs = TaskDirs::under(root.path(), "web");
+        fs::create_dir_all(&dirs.local).unwrap();
+        let outside = root.path().join("outside");
+        fs::write(&outside, "").unwrap();
+        std::os::unix::fs::symlink(&outside, dirs.local.join("run")).unwrap();
+        assert_eq!(own_file(&dirs, &dirs.task, "run"), Some("local/run".into()));
+        let mode = fs::metadata(outside).unwrap().permissions().mode();
+        assert_eq!(mode & 0o111, 0);
+    }
+}

@@ -1,0 +1,327 @@
+//! The agent's own bridge, on nodes without Docker: its addresses, interfaces and firewall rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::{fs, io};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{OnceCell, mpsc};
+
+use super::namespace::has_interface;
+use super::program::{Programs, Route};
+use super::{NetworkOptions, resolver, rules};
+use crate::{NetworkSpec, SharedNetwork, TaskPort};
+use tumen_env::blocking;
+use tumen_model::address::IpRange;
+use tumen_model::resources::{Dns, NetworkStatus};
+use tumen_model::{AllocId, NodeId};
+use tumen_rpc::Gateway;
+
+/// The position of this machine's address in each subnet.
+pub(super) const GATEWAY: u32 = 1;
+/// Locked while an agent of this machine chooses a subnet.
+const LOCK_FILE: &str = "/run/tumen-bridge.lock";
+
+/// An allocation on the bridge.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Member {
+    /// The position of its address in each subnet.
+    pub(super) position: u32,
+    pub(super) ports: Vec<Published>,
+    /// Whether the ports are published on the gateway, too.
+    pub(super) on_gateway: bool,
+}
+
+/// A port of the host that leads to one of a member.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Published {
+    pub(super) address: IpAddr,
+    pub(super) port: u16,
+    pub(super) to: u16,
+}
+
+pub(super) struct Bridge {
+    /// Of its interface, and of its table of rules.
+    name: String,
+    programs: Programs,
+    options: NetworkOptions,
+    gateways: mpsc::Sender<Gateway>,
+    members: Mutex<BTreeMap<AllocId, Member>>,
+    /// Set once the interface exists. That for IPv4 is the first.
+    subnets: OnceCell<Vec<IpRange>>,
+    name_servers: OnceCell<Vec<String>>,
+    /// The rules that the kernel was given last.
+    rules: tokio::sync::Mutex<String>,
+}
+
+impl Bridge {
+    pub(super) fn new(
+        programs: &Programs,
+        options: &NetworkOptions,
+        node: NodeId,
+        gateways: mpsc::Sender<Gateway>,
+        members: BTreeMap<AllocId, Member>,
+    ) -> Self {
+        Self {
+            name: format!("nomad{}", node.short()),
+            programs: programs.clone(),
+            options: options.clone(),
+            gateways,
+            members: Mutex::new(members),
+            subnets: OnceCell::new(),
+            name_servers: OnceCell::new(),
+            rules: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Gives an allocation the first free address.
+    pub(super) fn reserve(&self, wanted: &NetworkSpec) -> io::Result<Member> {
+        let publish = |port: &TaskPort| {
+            let address: IpAddr = port.host_ip.parse().map_err(io::Error::other)?;
+            if address.is_ipv6() && !address.is_loopback() && self.options.subnet_ipv6.is_none() {
+                return Err(io::Error::other(format!(
+                    "a port on {address} needs client.bridge_network_subnet_ipv6"
+                )));
+            }
+            Ok(Published {
+                address,
+                port: port.host_port,
+                to: port.inside(),
+            })
+        };
+        let mut members = self.members.lock();
+        let taken: BTreeSet<u32> = members.values().map(|member| member.position).collect();
+        let free = (GATEWAY + 1..).find(|position| !taken.contains(position));
+        let member = Member {
+            position: free.expect("there are fewer members than numbers"),
+            ports: wanted.ports.iter().map(publish).collect::<Result<_, _>>()?,
+            on_gateway: wanted.needs_gateway(),
+        };
+        members.insert(wanted.alloc, member.clone());
+        Ok(member)
+    }
+
+    /// Makes sure that the bridge exists with the rules for its members. Returns their name servers.
+    pub(super) async fn prepare(&self) -> io::Result<&Vec<String>> {
+        self.apply_rules().await?;
+        let gateway = address(&self.subnets().await?[0], GATEWAY)?;
+        let serve = || resolver::serve(&*self.programs.clock, &self.gateways, gateway);
+        Ok(self.name_servers.get_or_init(serve).await)
+    }
+
+    /// Connects the namespace of a member, and fills in its addresses.
+    pub(super) async fn connect(
+        &self,
+        alloc: AllocId,
+        member: &Member,
+        network: &mut SharedNetwork,
+    ) -> io::Result<Dns> {
+        let servers = self.prepare().await?.clone();
+        let (bridge, outer, inner) = (&self.name, veth(alloc), NetworkStatus::INTERFACE);
+        let mut inside = format!("link set lo up\nlink set {inner} up\n");
+        for subnet in self.subnets().await? {
+            let (own, gateway) = (address(subnet, member.position)?, address(subnet, GATEWAY)?);
+            inside += &assign(own, subnet, inner);
+            inside += &format!("route add default via {gateway}\n");
+            if subnet.is_ipv4() {
+                network.address = own.to_string();
+                network.gateway = member.on_gateway.then(|| gateway.to_string());
+            } else {
+                network.address_ipv6 = own.to_string();
+            }
+        }
+        // Hairpin mode lets a task reach its own published ports.
+        let outside = format!(
+            "link add {outer} type veth peer name {inner} address {} netns {alloc}\n\
+             link set {outer} master {bridge} up\n\
+             link set {outer} type bridge_slave hairpin on",
+            mac(member.position)
+        );
+        self.programs.ip(None, &outside).await?;
+        self.programs.ip(Some(&network.namespace), &inside).await?;
+        Ok(Dns {
+            servers,
+            ..Dns::default()
+        })
+    }
+
+    /// Removes the interface and the rules of a member.
+    pub(super) async fn disconnect(&self, alloc: AllocId) -> io::Result<()> {
+        self.delete_interface(&veth(alloc)).await?;
+        self.members.lock().remove(&alloc);
+        if has_interface(&self.name)? {
+            self.apply_rules().await?;
+        }
+        Ok(())
+    }
+
+    /// Gives the kernel the rules again if they are gone: a reload of a firewall removes all.
+    pub(super) async fn restore_rules(&self) -> io::Result<()> {
+        let rules = self.rules.lock().await;
+        let list = format!("list chain inet {} output", self.name);
+        if rules.is_empty() || self.programs.nft(None, &list).await.is_ok() {
+            return Ok(());
+        }
+        tracing::warn!(target: "client.network", bridge = self.name, "restoring lost firewall rules");
+        self.programs.nft(None, &rules).await
+    }
+
+    pub(super) async fn remove_if_unused(&self) -> io::Result<()> {
+        if !self.members.lock().is_empty() || !has_interface(&self.name)? {
+            return Ok(());
+        }
+        self.programs.nft(None, &rules::delete(&self.name)).await?;
+        self.delete_interface(&self.name).await
+    }
+
+    async fn delete_interface(&self, name: &str) -> io::Result<()> {
+        match self.programs.ip(None, &format!("link delete {name}")).await {
+            Err(error) if has_interface(name)? => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    async fn apply_rules(&self) -> io::Result<()> {
+        let subnets = self.subnets().await?;
+        let mut applied = self.rules.lock().await;
+        let wanted = rules::of_bridge(&self.name, subnets, self.members.lock().values());
+        if *applied != wanted {
+            // Unknown, if this is cancelled.
+            applied.clear();
+            self.programs.nft(None, &wanted).await?;
+            *applied = wanted;
+        }
+        Ok(())
+    }
+
+    async fn subnets(&self) -> io::Result<&Vec<IpRange>> {
+        self.subnets.get_or_try_init(|| self.create()).await
+    }
+
+    /// Creates the interface, or completes that of an earlier run.
+    async fn create(&self) -> io::Result<Vec<IpRange>> {
+        let lock = fs::File::create(LOCK_FILE)?;
+        let locked = blocking("bridge lock", || lock.lock().map(|()| lock)).await;
+        let _lock = locked.map_err(io::Error::other)??;
+        let name = &self.name;
+        let routes = self.programs.routes(None).await?;
+        let subnet = choose_subnet(name, self.options.subnet, &routes).map_err(io::Error::other)?;
+        let subnets: Vec<_> = [subnet]
+            .into_iter()
+            .chain(self.options.subnet_ipv6)
+            .collect();
+        let mut script = String::new();
+        if !has_interface(name)? {
+            script += &format!("link add {name} address {} type bridge\n", mac(GATEWAY));
+        }
+        script += &format!("link set {name} up\n");
+        for subnet in &subnets {
+            script += &assign(address(subnet, GATEWAY)?, subnet, name);
+        }
+        self.programs.ip(None, &script).await?;
+        enable("ipv4/ip_forward")?;
+        // For ports on loopback addresses.
+        enable(&format!("ipv4/conf/{name}/route_localnet"))?;
+        if self.options.subnet_ipv6.is_some() {
+            enable("ipv6/conf/all/forwarding")?;
+        }
+        Ok(subnets)
+    }
+}
+
+/// The subnet that the bridge has, else the configured one, else the first that no route leads to.
+fn choose_subnet(
+    bridge: &str,
+    configured: Option<IpRange>,
+    routes: &[Route],
+) -> Result<IpRange, String> {
+    let routes = routes
+        .iter()
+        .filter_map(|route| Some((route.dst.parse::<IpRange>().ok()?, &route.dev)));
+    // VPNs replace the default route by its two halves.
+    let routes = routes.filter(|(range, _)| range.length() > 1);
+    if let Some((own, _)) = routes.clone().find(|(_, device)| *device == bridge) {
+        return Ok(own);
+    }
+    if let Some(subnet) = configured {
+        let hides = |range: &IpRange| range.overlaps(&subnet) && range.length() >= subnet.length();
+        return match routes.clone().find(|(range, _)| hides(range)) {
+            Some((_, device)) => Err(format!("the interface {device} uses the subnet {subnet}")),
+            None => Ok(subnet),
+        };
+    }
+    // From Nomad's default, 172.26.64.0/20, to the end of the private range.
+    let all = (26 * 16 + 4..32 * 16).map(|n| format!("172.{}.{}.0/20", n / 16, n % 16 * 16));
+    let mut all = all.filter_map(|text| text.parse().ok());
+    let free = all.find(|subnet| !routes.clone().any(|(range, _)| range.overlaps(subnet)));
+    free.ok_or_else(|| "no subnet is free: set client.bridge_network_subnet".to_string())
+}
+
+/// The last address of a subnet is for broadcasts.
+fn address(subnet: &IpRange, position: u32) -> io::Result<IpAddr> {
+    let found = subnet.nth(position + 1).and(subnet.nth(position));
+    found.ok_or_else(|| io::Error::other(format!("the subnet {subnet} has no free address")))
+}
+
+fn assign(address: IpAddr, subnet: &IpRange, device: &str) -> String {
+    // Duplicate address detection would delay its use by a second.
+    let flags = if address.is_ipv6() { "nodad" } else { "" };
+    format!(
+        "address replace {address}/{} dev {device} {flags}\n",
+        subnet.length()
+    )
+}
+
+/// It follows from the address, so that ARP caches stay valid when another allocation gets that.
+fn mac(position: u32) -> String {
+    let [a, b, c, d] = position.to_be_bytes();
+    format!("02:74:{a:02x}:{b:02x}:{c:02x}:{d:02x}")
+}
+
+/// The machine's end of the link to an allocation.
+fn veth(alloc: AllocId) -> String {
+    format!("veth{}", alloc.short())
+}
+
+fn enable(setting: &str) -> io::Result<()> {
+    let path = format!("/proc/sys/net/{setting}");
+    fs::write(&path, "1").map_err(|error| io::Error::other(format!("{path}: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_subnet_is_one_that_no_other_interface_uses() {
+        for (configured, dst, dev, expected) in [
+            ("", "default", "eth0", "172.26.64.0/20"),
+            ("", "128.0.0.0/1", "tun0", "172.26.64.0/20"),
+            ("", "172.26.70.0/24", "eth1", "172.26.80.0/20"),
+            ("", "172.26.0.0/16", "eth1", "172.27.0.0/20"),
+            ("", "172.16.0.0/12", "eth1", "no subnet is free"),
+            ("10.1.0.9/24", "10.0.0.0/8", "eth1", "10.1.0.0/24"),
+            (
+                "10.1.0.0/24",
+                "10.1.0.0/24",
+                "nomad",
+                "the interface nomad uses",
+            ),
+            ("10.1.0.0/24", "172.26.80.0/20", "own", "172.26.80.0/20"),
+        ] {
+            let route =
+                serde_json::from_value(serde_json::json!({ "dst": dst, "dev": dev })).unwrap();
+            let chosen = choose_subnet("own", configured.parse().ok(), &[route]);
+            let chosen = chosen.map_or_else(|reason| reason, |subnet| subnet.to_string());
+            assert!(chosen.starts_with(expected), "{dst}: {chosen}");
+        }
+    }
+
+    #[test]
+    fn a_full_subnet_is_an_error() {
+        let subnet = "10.0.0.4/30".parse().unwrap();
+        assert_eq!(address(&subnet, 2).unwrap().to_string(), "10.0.0.6");
+        assert!(address(&subnet, 3).is_err());
+    }
+}

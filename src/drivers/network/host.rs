@@ -1,0 +1,298 @@
+//! Makes and removes networks on this machine, with a record of each in the client's state.
+//!
+//! A record is saved before anything is made, and deleted after everything is removed. So after a
+//! crash or a reboot, whatever is left of a network can be removed, and the network made again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::fs;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::{OwnedMutexGuard, mpsc};
+
+use super::bridge::{Bridge, Member};
+use super::cni::{Attachment, Cni};
+use super::program::Programs;
+use super::{NetworkOptions, namespace, resolver, transparent};
+use crate::{NetworkSpec, NodeFacts, SharedNetwork};
+use tumen_env::Clock;
+use tumen_model::node::{CNI_ATTRIBUTE, NFTABLES_ATTRIBUTE};
+use tumen_model::{AllocId, Allocation};
+use tumen_rpc::Gateway;
+
+/// How often lost rules are restored, and failed removals repeated.
+const MAINTAIN_INTERVAL: Duration = Duration::from_secs(5);
+const RECORD_FILE: &str = "network.json";
+
+/// The networks that need the rights of root.
+pub struct HostNetworks {
+    /// With a directory for each allocation.
+    dir: PathBuf,
+    programs: Programs,
+    bridge: Bridge,
+    cni: Cni,
+    records: Mutex<BTreeMap<AllocId, Record>>,
+    /// Held while the network of an allocation is changed.
+    locks: Mutex<BTreeMap<AllocId, Arc<tokio::sync::Mutex<()>>>>,
+    /// The allocations whose networks are to be removed.
+    ended: Mutex<BTreeSet<AllocId>>,
+}
+
+/// Stored as JSON: new fields need a default.
+#[derive(Clone, Serialize, Deserialize)]
+struct Record {
+    network: SharedNetwork,
+    link: Link,
+    is_complete: bool,
+}
+
+/// What connects a namespace.
+#[derive(Clone, Serialize, Deserialize)]
+enum Link {
+    Engine,
+    Bridge(Member),
+    Cni(Attachment),
+}
+
+impl HostNetworks {
+    /// Reads the records of an earlier run. `None`: the agent does not run as root.
+    pub fn open(
+        clock: Arc<dyn Clock>,
+        options: &NetworkOptions,
+        node: &NodeFacts,
+        gateways: mpsc::Sender<Gateway>,
+    ) -> Option<Self> {
+        if !rustix::process::geteuid().is_root() {
+            return None;
+        }
+        let dir = node.state_dir.join("networks");
+        let records = read_records(&dir);
+        let members = records
+            .iter()
+            .filter_map(|(alloc, record)| match &record.link {
+                Link::Bridge(member) => Some((*alloc, member.clone())),
+                Link::Engine | Link::Cni(_) => None,
+            });
+        let programs = Programs { clock };
+        Some(Self {
+            bridge: Bridge::new(&programs, options, node.id, gateways, members.collect()),
+            cni: Cni::new(&programs, options),
+            records: Mutex::new(records),
+            locks: Mutex::default(),
+            ended: Mutex::default(),
+            programs,
+            dir,
+        })
+    }
+
+    /// Whether a container keeps the namespace of an allocation; `None`: it has none yet.
+    pub(super) fn is_in_container(&self, alloc: AllocId) -> Option<bool> {
+        Some(
+            !self
+                .records
+                .lock()
+                .get(&alloc)?
+                .network
+                .container
+                .is_empty(),
+        )
+    }
+
+    /// Finds the network, or makes it: in the namespace of `container`, or in a new one.
+    pub(super) async fn join(
+        &self,
+        alloc: &Allocation,
+        wanted: &NetworkSpec,
+        container: Option<SharedNetwork>,
+    ) -> io::Result<SharedNetwork> {
+        let _changing = self.lock(alloc.id).await;
+        self.ended.lock().remove(&alloc.id);
+        let bare = container.unwrap_or_else(|| SharedNetwork {
+            namespace: namespace::path(alloc.id),
+            resolv_conf: self.dir_of(alloc.id).join("resolv.conf"),
+            ..SharedNetwork::default()
+        });
+        let known = self.records.lock().get(&alloc.id).cloned();
+        let is_intact = |known: &Record| {
+            known.is_complete
+                && known.network.namespace == bare.namespace
+                && namespace::is_connected(&bare.namespace)
+        };
+        let network = match known
+            .filter(is_intact)
+            .map(|known| (known.link, known.network))
+        {
+            Some((Link::Engine, _)) => bare,
+            Some((Link::Cni(_), network)) => network,
+            Some((Link::Bridge(_), network)) => {
+                self.bridge.prepare().await?;
+                network
+            }
+            None => {
+                self.destroy(alloc.id).await?;
+                self.create(alloc, wanted, bare).await?
+            }
+        };
+        transparent::install(&self.programs, alloc, &network.namespace).await?;
+        Ok(network)
+    }
+
+    async fn create(
+        &self,
+        alloc: &Allocation,
+        wanted: &NetworkSpec,
+        network: SharedNetwork,
+    ) -> io::Result<SharedNetwork> {
+        let link = match &wanted.cni {
+            Some(cni) => Link::Cni(self.cni.plan(alloc, cni, &wanted.ports).await?),
+            None if network.container.is_empty() => Link::Bridge(self.bridge.reserve(wanted)?),
+            None => Link::Engine,
+        };
+        let is_complete = matches!(link, Link::Engine);
+        let mut record = Record {
+            network,
+            link,
+            is_complete,
+        };
+        self.save(alloc.id, &record).await?;
+        let network = &mut record.network;
+        if network.container.is_empty() {
+            self.programs
+                .ip(None, &format!("netns add {}", alloc.id))
+                .await?;
+        }
+        let offered = match &mut record.link {
+            Link::Engine => return Ok(record.network),
+            Link::Bridge(member) => self.bridge.connect(alloc.id, member, network).await?,
+            Link::Cni(attachment) => self.cni.add(alloc.id, attachment, network).await?,
+        };
+        // Written in place: a container may have mounted it.
+        let dns = resolver::merge(wanted.dns.clone().unwrap_or_default(), offered);
+        fs::write(&network.resolv_conf, dns.resolv_conf()).await?;
+        fs::set_permissions(&network.resolv_conf, PermissionsExt::from_mode(0o644)).await?;
+        record.is_complete = true;
+        self.save(alloc.id, &record).await?;
+        Ok(record.network)
+    }
+
+    /// Removes a network. If that fails or is cancelled, [`maintain`](Self::maintain) repeats it.
+    pub(super) async fn remove(&self, alloc: AllocId) -> io::Result<()> {
+        self.ended.lock().insert(alloc);
+        self.remove_if_ended(alloc).await
+    }
+
+    async fn remove_if_ended(&self, alloc: AllocId) -> io::Result<()> {
+        let _changing = self.lock(alloc).await;
+        if self.ended.lock().contains(&alloc) {
+            self.destroy(alloc).await?;
+            self.ended.lock().remove(&alloc);
+        }
+        Ok(())
+    }
+
+    async fn destroy(&self, alloc: AllocId) -> io::Result<()> {
+        let Some(Record { network, link, .. }) = self.records.lock().get(&alloc).cloned() else {
+            return Ok(());
+        };
+        match &link {
+            Link::Engine => {}
+            Link::Bridge(_) => self.bridge.disconnect(alloc).await?,
+            Link::Cni(attachment) => {
+                self.cni
+                    .delete(alloc, attachment, namespace::of_network(&network))
+                    .await?
+            }
+        }
+        if namespace::path(alloc).exists() {
+            self.programs
+                .ip(None, &format!("netns delete {alloc}"))
+                .await?;
+        }
+        match fs::remove_dir_all(self.dir_of(alloc)).await {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => self.records.lock().remove(&alloc),
+        };
+        Ok(())
+    }
+
+    pub(super) async fn remove_orphans(&self, known: &[AllocId]) {
+        let all: Vec<_> = self.records.lock().keys().copied().collect();
+        for alloc in all.into_iter().filter(|alloc| !known.contains(alloc)) {
+            if let Err(error) = self.remove(alloc).await {
+                tracing::warn!(target: "client.network", %alloc, %error, "could not remove a network");
+            }
+        }
+    }
+
+    pub(super) async fn maintain(&self) {
+        loop {
+            self.programs.clock.sleep(MAINTAIN_INTERVAL).await;
+            if let Err(error) = self.bridge.restore_rules().await {
+                tracing::warn!(target: "client.network", %error, "could not restore firewall rules");
+            }
+            let ended = self.ended.lock().clone();
+            for alloc in ended {
+                if let Err(error) = self.remove_if_ended(alloc).await {
+                    tracing::debug!(target: "client.network", %alloc, %error, "a network is still there");
+                }
+            }
+        }
+    }
+
+    pub(super) async fn attributes(&self) -> BTreeMap<String, String> {
+        let networks = self.cni.networks().await.into_keys();
+        let names = networks.map(|name| format!("{CNI_ATTRIBUTE}{name}"));
+        let names = names.chain(Programs::are_installed().then(|| NFTABLES_ATTRIBUTE.to_string()));
+        names.map(|name| (name, "true".to_string())).collect()
+    }
+
+    pub(super) async fn detach(&self) {
+        if let Err(error) = self.bridge.remove_if_unused().await {
+            tracing::warn!(target: "client.network", %error, "could not remove the bridge");
+        }
+    }
+
+    async fn lock(&self, alloc: AllocId) -> OwnedMutexGuard<()> {
+        let lock = {
+            let mut locks = self.locks.lock();
+            locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+            locks.entry(alloc).or_default().clone()
+        };
+        lock.lock_owned().await
+    }
+
+    fn dir_of(&self, alloc: AllocId) -> PathBuf {
+        self.dir.join(alloc.to_string())
+    }
+
+    async fn save(&self, alloc: AllocId, record: &Record) -> io::Result<()> {
+        self.records.lock().insert(alloc, record.clone());
+        let dir = self.dir_of(alloc);
+        fs::create_dir_all(&dir).await?;
+        let mut file = fs::File::create(dir.join("new")).await?;
+        file.write_all(&serde_json::to_vec(record)?).await?;
+        file.flush().await?;
+        file.sync_all().await?;
+        fs::rename(dir.join("new"), dir.join(RECORD_FILE)).await
+    }
+}
+
+fn read_records(dir: &Path) -> BTreeMap<AllocId, Record> {
+    let read = |entry: std::fs::DirEntry| {
+        let alloc = entry.file_name().to_str()?.parse().ok()?;
+        let file = entry.path().join(RECORD_FILE);
+        let record = std::fs::read(&file).and_then(|text| Ok(serde_json::from_slice(&text)?));
+        let record = record.inspect_err(|error| {
+            tracing::warn!(target: "client.network", ?file, %error, "could not read a network");
+        });
+        Some((alloc, record.ok()?))
+    };
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter_map(read).collect()
+}

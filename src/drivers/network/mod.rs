@@ -1,0 +1,145 @@
+//! The networks that the tasks of a group share.
+//!
+//! **Owns** the choice of who makes a network, and all that Docker does not make. **Does not** put
+//! tasks into it: their drivers do.
+//!
+//! | mode | the namespace is kept by | and connected by |
+//! |---|---|---|
+//! | `bridge`, on a node with Docker | a container | the engine |
+//! | `bridge`, on other nodes | a file ([`namespace`]) | the agent ([`bridge`], [`rules`]) |
+//! | `cni/…` | a container if a task is one of Docker, else a file | plugins ([`cni`]) |
+
+mod bridge;
+mod cni;
+mod host;
+pub mod namespace;
+mod program;
+pub mod resolver;
+mod rules;
+mod transparent;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::{Driver, Drivers, NetworkSpec, SharedNetwork, StartError};
+use tumen_model::address::IpRange;
+use tumen_model::job::NETWORK_DRIVER;
+use tumen_model::{AllocId, Allocation, Node};
+
+pub use host::HostNetworks;
+
+/// The settings of a client for such networks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NetworkOptions {
+    /// Of the agent's own bridge; `None`: one that is free.
+    pub subnet: Option<IpRange>,
+    pub subnet_ipv6: Option<IpRange>,
+    /// The directories with plugins, separated by colons.
+    pub cni_path: String,
+    pub cni_config_dir: PathBuf,
+}
+
+/// All networks of a client.
+pub struct Networks {
+    docker: Option<Arc<dyn Driver>>,
+    host: Option<HostNetworks>,
+}
+
+impl Networks {
+    pub fn new(drivers: &Drivers, host: Option<HostNetworks>) -> Self {
+        let docker = drivers.get(NETWORK_DRIVER).cloned();
+        Self { docker, host }
+    }
+
+    /// Creates or finds the network of an allocation, if it has one. Its tasks may call this at the same
+    /// time. Cancel-safe.
+    pub async fn join(
+        &self,
+        alloc: &Allocation,
+        node: &Node,
+    ) -> Result<Option<SharedNetwork>, StartError> {
+        let Some(wanted) = NetworkSpec::of(alloc) else {
+            return Ok(None);
+        };
+        let mut drivers = alloc
+            .task_group()
+            .into_iter()
+            .flat_map(|group| group.drivers());
+        let has_docker = node
+            .drivers
+            .get(NETWORK_DRIVER)
+            .is_some_and(|found| found.detected);
+        let suits_docker =
+            drivers.any(|name| name == NETWORK_DRIVER) || (has_docker && wanted.cni.is_none());
+        let known = self
+            .host
+            .as_ref()
+            .and_then(|host| host.is_in_container(alloc.id));
+        let container = match &self.docker {
+            Some(docker) if known.unwrap_or(suits_docker) => {
+                Some(docker.shared_network(&wanted).await?)
+            }
+            _ => None,
+        };
+        match (&self.host, container) {
+            (Some(host), container) => {
+                let joined = Box::pin(host.join(alloc, &wanted, container)).await;
+                joined.map(Some).map_err(|error| {
+                    StartError::recoverable(format!(
+                        "Failed to create the network of the allocation: {error}"
+                    ))
+                })
+            }
+            (None, Some(container)) if wanted.cni.is_none() => Ok(Some(container)),
+            (None, _) => Err(StartError::fatal(
+                "the network of the group needs an agent that runs as root",
+            )),
+        }
+    }
+
+    /// Removes the network of an allocation; it is no error if there is none.
+    pub async fn remove(&self, alloc: AllocId) -> Result<(), String> {
+        let (mut removed, mut is_in_container) = (Ok(()), true);
+        if let Some(host) = &self.host {
+            is_in_container = host.is_in_container(alloc) != Some(false);
+            removed = Box::pin(host.remove(alloc)).await;
+        }
+        if let Some(docker) = self.docker.as_ref().filter(|_| is_in_container) {
+            docker
+                .remove_shared_network(alloc)
+                .await
+                .map_err(|error| error.to_string())?;
+        }
+        removed.map_err(|error| error.to_string())
+    }
+
+    /// Removes what an earlier run of the agent made for other allocations than these.
+    pub async fn remove_orphans(&self, known: &[AllocId]) {
+        if let Some(host) = &self.host {
+            host.remove_orphans(known).await;
+        }
+    }
+
+    /// The attributes that tell the scheduler which networks this node can make.
+    pub async fn attributes(&self) -> BTreeMap<String, String> {
+        match &self.host {
+            Some(host) => host.attributes().await,
+            None => BTreeMap::new(),
+        }
+    }
+
+    /// Repairs the networks until it is dropped.
+    pub async fn maintain(self: Arc<Self>) {
+        if let Some(host) = &self.host {
+            host.maintain().await;
+        }
+    }
+
+    /// Removes what no allocation uses.
+    pub async fn detach(&self) {
+        if let Some(host) = &self.host {
+            host.detach().await;
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Runs the programs that configure networks: `ip`, `nft` and CNI plugins.
+
+use std::io;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Output, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Deserialize;
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
+use tokio::runtime::Handle;
+
+use super::namespace;
+use tumen_env::{Clock, timeout};
+
+/// How long one program may take. A plugin may wait for DHCP.
+const RUN_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Clone)]
+pub(super) struct Programs {
+    pub(super) clock: Arc<dyn Clock>,
+}
+
+/// A route of the kernel.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Route {
+    /// A range of addresses, or `default`.
+    pub(super) dst: String,
+    pub(super) dev: String,
+    pub(super) gateway: Option<IpAddr>,
+}
+
+/// Finds a program in directories that are separated by colons.
+pub(super) fn find(dirs: &str, name: &str) -> io::Result<PathBuf> {
+    let absolute = std::env::split_paths(dirs).filter(|dir| dir.is_absolute());
+    let found = absolute
+        .map(|dir| dir.join(name))
+        .find(|path| path.is_file());
+    found.ok_or_else(|| io::Error::other(format!("there is no program {name:?} in {dirs}")))
+}
+
+fn find_system(name: &str) -> io::Result<PathBuf> {
+    let path = std::env::var("PATH").unwrap_or_default();
+    find(&format!("{path}:/usr/sbin:/sbin"), name)
+}
+
+impl Programs {
+    pub(super) fn are_installed() -> bool {
+        find_system("ip").is_ok() && find_system("nft").is_ok()
+    }
+
+    /// Runs commands of `ip`, one in each line. `namespace` `None`: that of the agent.
+    pub(super) async fn ip(&self, namespace: Option<&Path>, script: &str) -> io::Result<()> {
+        self.system("ip", &["-batch", "-"], namespace, &format!("{script}\n"))
+            .await
+            .map(drop)
+    }
+
+    /// Runs commands of `nft`, all or none of them.
+    pub(super) async fn nft(&self, namespace: Option<&Path>, script: &str) -> io::Result<()> {
+        self.system("nft", &["-f", "-"], namespace, &format!("{script}\n"))
+            .await
+            .map(drop)
+    }
+
+    /// The routes for IPv4.
+    pub(super) async fn routes(&self, namespace: Option<&Path>) -> io::Result<Vec<Route>> {
+        let json = self
+            .system("ip", &["-json", "route"], namespace, "")
+            .await?;
+        Ok(serde_json::from_slice(&json)?)
+    }
+
+    async fn system(
+        &self,
+        name: &str,
+        args: &[&str],
+        namespace: Option<&Path>,
+        input: &str,
+    ) -> io::Result<Vec<u8>> {
+        let mut command = Command::new(find_system(name)?);
+        let output = self
+            .run(command.args(args), namespace, input.as_bytes())
+            .await?;
+        if output.status.success() {
+            return Ok(output.stdout);
+        }
+        let reason = String::from_utf8_lossy(&output.stderr);
+        Err(io::Error::other(format!("{name}: {}", reason.trim())))
+    }
+
+    /// Runs a program to its end. It is killed if this is cancelled.
+    pub(super) async fn run(
+        &self,
+        command: &mut Command,
+        namespace: Option<&Path>,
+        input: &[u8],
+    ) -> io::Result<Output> {
+        let name = command.as_std().get_program().to_owned();
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true);
+        let runtime = Handle::current();
+        let mut child = match namespace {
+            Some(path) => namespace::enter(path, || {
+                let _runtime = runtime.enter();
+                command.spawn()
+            })?,
+            None => command.spawn()?,
+        };
+        let mut stdin = child.stdin.take().expect("it is a pipe");
+        let write = async move { stdin.write_all(input).await };
+        // A program that ends without reading its input says why.
+        let ended = async { tokio::join!(write, child.wait_with_output()).1 };
+        let ended = timeout(&*self.clock, RUN_MAX, ended).await;
+        ended.map_err(|_| io::Error::other(format!("{name:?} did not end within {RUN_MAX:?}")))?
+    }
+}

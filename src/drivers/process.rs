@@ -1,0 +1,247 @@
+//! Finds and signals processes of the host, through `/proc`.
+//!
+//! Pids are reused, so a process is identified by its pid and its start time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use rustix::process::{Pid, PidfdFlags, Signal};
+use tokio::io::unix::AsyncFd;
+
+use tumen_env::Clock;
+
+/// How often a process is checked that has no pidfd.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A process, identified by its pid and start time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Process {
+    pub pid: i32,
+    /// In clock ticks since boot.
+    pub start_time: u64,
+}
+
+/// The part of `/proc/PID/stat` that we need.
+struct Stat {
+    state: char,
+    parent: i32,
+    user_ticks: u64,
+    system_ticks: u64,
+    start_time: u64,
+    rss_pages: u64,
+}
+
+fn stat(pid: i32) -> Option<Stat> {
+    let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // The name in parentheses may contain any character, also spaces.
+    let (_, rest) = text.rsplit_once(") ")?;
+    let fields: Vec<&str> = rest.split(' ').collect();
+    let number = |i: usize| fields.get(i)?.parse::<u64>().ok();
+    Some(Stat {
+        state: fields.first()?.chars().next()?,
+        parent: fields.get(1)?.parse().ok()?,
+        user_ticks: number(11)?,
+        system_ticks: number(12)?,
+        start_time: number(19)?,
+        rss_pages: number(21)?,
+    })
+}
+
+impl Process {
+    /// The process that has this pid now.
+    pub fn of(pid: i32) -> Option<Self> {
+        let start_time = stat(pid)?.start_time;
+        Some(Self { pid, start_time })
+    }
+
+    /// Whether it still runs; a zombie does not.
+    pub fn is_alive(self) -> bool {
+        stat(self.pid).is_some_and(|s| s.start_time == self.start_time && s.state != 'Z')
+    }
+
+    /// Whether a signal has stopped it.
+    pub fn is_paused(self) -> bool {
+        stat(self.pid).is_some_and(|s| s.start_time == self.start_time && s.state == 'T')
+    }
+
+    /// Its real user and group ids, which do not change in a setuid program.
+    pub(super) fn ids(self) -> Option<(u32, u32)> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid)).ok()?;
+        let real = |key: &str| {
+            let ids = status.lines().find_map(|line| line.strip_prefix(key))?;
+            ids.split_whitespace().next()?.parse::<u32>().ok()
+        };
+        let ids = (real("Uid:")?, real("Gid:")?);
+        self.is_alive().then_some(ids)
+    }
+
+    /// Sends a signal. Returns `false` if the process has ended.
+    pub fn signal(self, number: i32) -> Result<bool, rustix::io::Errno> {
+        if !self.is_alive() {
+            return Ok(false);
+        }
+        let (Some(pid), Some(signal)) = (Pid::from_raw(self.pid), Signal::from_named_raw(number))
+        else {
+            return Err(rustix::io::Errno::INVAL);
+        };
+        match rustix::process::kill_process(pid, signal) {
+            Ok(()) => Ok(true),
+            Err(rustix::io::Errno::SRCH) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Kills the process group that it leads, also if only other members of the group still run.
+    pub fn kill_group(self) {
+        if let Some(pid) = Pid::from_raw(self.pid)
+            && let Err(error) = rustix::process::kill_process_group(pid, Signal::KILL)
+            && error != rustix::io::Errno::SRCH
+        {
+            tracing::warn!(
+                target: "raw_exec", pid = self.pid, %error,
+                "could not kill a process group"
+            );
+        }
+    }
+}
+
+/// Waits until a process has ended, whether or not it is our child.
+pub async fn wait_for_exit(clock: &dyn Clock, process: Process) {
+    // The pid may have been reused before the pidfd was opened.
+    if let Ok(pidfd) = open_pidfd(process)
+        && process.is_alive()
+        && pidfd.readable().await.is_ok()
+    {
+        return;
+    }
+    // Old kernels have no pidfds, and a busy agent may have no file descriptor left.
+    while process.is_alive() {
+        clock.sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// A descriptor that becomes readable when the process ends.
+#[expect(
+    deprecated,
+    reason = "`AsyncFd::new`: its successor is unsafe; this descriptor is owned and stays"
+)]
+fn open_pidfd(process: Process) -> io::Result<AsyncFd<OwnedFd>> {
+    let pid = Pid::from_raw(process.pid).ok_or(io::ErrorKind::InvalidInput)?;
+    AsyncFd::new(rustix::process::pidfd_open(pid, PidfdFlags::empty())?)
+}
+
+/// Kills the children of a process.
+pub(super) fn kill_children(parent: i32) {
+    for (pid, stat) in all_stats() {
+        if stat.parent == parent
+            && let Some(pid) = Pid::from_raw(pid)
+        {
+            // An error means that it has ended.
+            rustix::process::kill_process(pid, Signal::KILL).unwrap_or_default();
+        }
+    }
+}
+
+fn all_stats() -> BTreeMap<i32, Stat> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter_map(|pid| Some((pid, stat(pid)?))).collect()
+}
+
+/// The resources that a process and its descendants use.
+pub(super) struct Usage {
+    pub(super) user: Duration,
+    pub(super) system: Duration,
+    pub(super) rss: u64,
+}
+
+/// The usage of `root` and all its descendants.
+pub(super) fn usage(root: i32) -> Usage {
+    let stats = all_stats();
+    let below = |pid: i32| {
+        let mut at = pid;
+        for _ in 0..stats.len() {
+            if at == root {
+                return true;
+            }
+            match stats.get(&at) {
+                Some(stat) if stat.parent > 0 => at = stat.parent,
+                Some(_) | None => return false,
+            }
+        }
+        false
+    };
+    sum(stats
+        .iter()
+        .filter(|(pid, _)| below(**pid))
+        .map(|(_, stat)| stat))
+}
+
+/// The usage of some processes.
+pub(super) fn usage_of(pids: &BTreeSet<i32>) -> Usage {
+    let stats: Vec<Stat> = pids.iter().filter_map(|pid| stat(*pid)).collect();
+    sum(stats.iter())
+}
+
+fn sum<'a>(stats: impl Iterator<Item = &'a Stat>) -> Usage {
+    let tick = Duration::from_secs(1) / rustix::param::clock_ticks_per_second().max(1) as u32;
+    let page = rustix::param::page_size() as u64;
+    let mut usage = Usage {
+        user: Duration::ZERO,
+        system: Duration::ZERO,
+        rss: 0,
+    };
+    for stat in stats {
+        usage.user += tick * u32::try_from(stat.user_ticks).unwrap_or(u32::MAX);
+        usage.system += tick * u32::try_from(stat.system_ticks).unwrap_or(u32::MAX);
+        usage.rss += stat.rss_pages * page;
+    }
+    usage
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+    use tumen_env::real::RealClock;
+
+    /// The kernel has no pidfds for secondary threads, just as old kernels have none at all.
+    #[tokio::test]
+    async fn a_process_without_a_pidfd_is_polled() {
+        let (id_sender, id_receiver) = mpsc::sync_channel(1);
+        let (end, ended) = mpsc::sync_channel::<()>(1);
+        let run = move || {
+            let link = fs::read_link("/proc/thread-self").unwrap();
+            let id = link.file_name().unwrap().to_str().unwrap();
+            id_sender.send(id.parse::<i32>().unwrap()).unwrap();
+            ended.recv().unwrap_err();
+        };
+        let thread = std::thread::Builder::new().spawn(run).unwrap();
+        let process = Process::of(id_receiver.recv().unwrap()).unwrap();
+        assert!(open_pidfd(process).is_err());
+        assert_eq!(wait_for_exit(&RealClock, process).now_or_never(), None);
+        drop(end);
+        thread.join().unwrap();
+        wait_for_exit(&RealClock, process).await;
+    }
+
+    #[test]
+    fn a_process_with_another_start_time_is_another_one() {
+        let me = Process::of(i32::try_from(std::process::id()).unwrap()).unwrap();
+        assert!(me.is_alive());
+        let other = Process {
+            start_time: me.start_time + 1,
+            ..me
+        };
+        assert!(!other.is_alive());
+        assert_eq!(other.signal(9), Ok(false));
+        assert_eq!(other.ids(), None);
+        assert!(usage(me.pid).rss > 0);
+    }
+}

@@ -1,0 +1,10 @@
+//! Tests the HTTP server over a real socket, with a fake cluster.
+
+mod api;
+mod connections;
+mod fake;
+mod limits;
+mod pages;
+mod reference;
+mod variables;
+mod wire;

@@ -1,0 +1,89 @@
+//! Renders a template.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::data::{Dependency, Values};
+use super::functions::Scope;
+use tumen_gotemplate::{Absent, Budget, Limits, Syntax, Template, TemplateError, Value};
+use tumen_model::time::Timestamp;
+
+/// A template.
+#[derive(Clone, Copy, Debug)]
+pub struct Source<'a> {
+    pub text: &'a str,
+    /// Empty delimiters are `{{` and `}}`.
+    pub left_delimiter: &'a str,
+    pub right_delimiter: &'a str,
+    pub error_on_missing_key: bool,
+}
+
+/// What a template knows about its task.
+#[derive(Clone, Copy, Debug)]
+pub struct Context<'a> {
+    /// The environment of the task, and the node's values: `node.…`, `attr.…` and `meta.…`.
+    pub env: &'a BTreeMap<String, String>,
+    /// The job's.
+    pub namespace: &'a str,
+    pub now: Timestamp,
+    /// Random bytes, for passwords and other random values. With the same seed, a template gets the
+    /// same ones again.
+    pub seed: [u8; 32],
+    /// Functions that the node's operator forbids.
+    pub denied: &'a [String],
+    /// Whether secrets are read from Vault; otherwise from variables.
+    pub vault: bool,
+}
+
+/// The result of one rendering.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Rendered {
+    /// The file. Empty while something is missing.
+    pub content: Vec<u8>,
+    /// Everything that the template has read. If any of it changes, the file may change.
+    pub reads: BTreeSet<Dependency>,
+    /// What is not known yet, or does not exist and is needed: the task waits for it.
+    pub missing: BTreeSet<Dependency>,
+}
+
+/// Renders `source` once with the values that are known. This takes up to a few seconds if the
+/// template is endless, so it must not run on a thread that others wait for.
+///
+/// # Errors
+/// The template has a mistake. The message contains no value of a variable.
+pub fn render(
+    source: &Source<'_>,
+    context: &Context<'_>,
+    values: &dyn Values,
+) -> Result<Rendered, TemplateError> {
+    let budget = Budget::new(Limits::default());
+    let scope = Scope::new(source.text, context, values, &budget);
+    let syntax = Syntax {
+        left: source.left_delimiter,
+        right: source.right_delimiter,
+    };
+    let template = Template::parse(source.text, syntax, &scope)?;
+    let absent = if source.error_on_missing_key {
+        Absent::Error
+    } else {
+        Absent::Zero
+    };
+    let result = template.execute(&Value::Nil, &scope, absent, &budget);
+    let (reads, missing) = scope.dependencies();
+    match result {
+        Ok(content) if missing.is_empty() => Ok(Rendered {
+            content,
+            reads,
+            missing,
+        }),
+        Err(error) if missing.is_empty() => Err(TemplateError {
+            message: scope.redact(error.message),
+            ..error
+        }),
+        // The error may be due to what is missing.
+        Ok(_) | Err(_) => Ok(Rendered {
+            content: Vec::new(),
+            reads,
+            missing,
+        }),
+    }
+}
