@@ -20,16 +20,37 @@ pub use tumen_ui as ui;
 /// Domain types, and the admission of jobs. No clock, no I/O.
 pub mod model {
     pub use tumen_admission::{canonicalize, draft, validate};
+    pub use tumen_model::acl::{access, claims, client_assertion, identity, sign_in};
+    pub use tumen_model::cluster::{
+        autopilot, cores, device, host_network, join_token, member, member_name, node, pool,
+        replication, root_key, trust, workers,
+    };
+    pub use tumen_model::job::{
+        action, artifact, child_job, connect, constraint, diff, driver_config, multiregion,
+        parameterized, periodic, reference, scaling, secret, template, validation_error, value,
+        vault, version_tag,
+    };
+    pub use tumen_model::scheduling::{
+        alloc, deployment, eval, metric, plan, proposed_usage, resources, task, view, why,
+    };
+    pub use tumen_model::text::{address, duration, filter, go_regex, version};
     pub use tumen_model::*;
 }
 
 /// Clock, randomness, network, files, tasks and telemetry.
 pub mod env {
+    pub use tumen_env::files::{alloc_fs, archive, atomic_file, disk, store};
+    pub use tumen_env::net::{fetch, http1};
+    pub use tumen_env::task::{backoff, process};
+    pub use tumen_env::telemetry::{log, metrics, pprof, prometheus, task_list};
     pub use tumen_env::*;
 }
 
 /// Runs allocations on a node.
 pub mod client {
+    pub use tumen_client::alloc::runner as alloc_runner;
+    pub use tumen_client::node::fingerprint;
+    pub use tumen_client::task::artifact;
     pub use tumen_client::*;
     pub use tumen_drivers::task_env::TaskPaths;
     pub use tumen_drivers::{self as driver, logs, network};

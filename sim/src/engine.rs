@@ -23,7 +23,7 @@ use tumen_drivers::{
 };
 use tumen_env::Env;
 use tumen_model::AllocId;
-use tumen_model::driver_config::DriverConfig;
+use tumen_model::job::driver_config::DriverConfig;
 use tumen_rpc::node::{ExecStream, TaskStats};
 
 use crate::trace::Trace;

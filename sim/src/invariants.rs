@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tumen_consensus::{Consensus, Leadership, ServerId};
-use tumen_model::resources::Amounts;
+use tumen_model::scheduling::resources::Amounts;
 use tumen_model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, Index, Node, NodeStatus, RequestId,
 };

@@ -11,11 +11,11 @@ use tumen_agent::{Agent, BuildError};
 use tumen_consensus::{Consensus, LogError, StartError};
 use tumen_drivers::Drivers;
 use tumen_env::Env;
-use tumen_env::alloc_fs::RootedPath;
-use tumen_env::process::Process;
+use tumen_env::files::alloc_fs::RootedPath;
 use tumen_env::sim::SimWorld;
-use tumen_model::connect::PROXY_DRIVER;
+use tumen_env::task::process::Process;
 use tumen_model::job::NETWORK_DRIVER;
+use tumen_model::job::connect::PROXY_DRIVER;
 use tumen_model::{ConfigValue, Level};
 
 use crate::engine::Engine;

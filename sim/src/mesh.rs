@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use tumen_env::alloc_fs::RootedPath;
-use tumen_model::connect::{MeshService, ProxySettings, proxy_service};
+use tumen_env::files::alloc_fs::RootedPath;
+use tumen_model::job::connect::{MeshService, ProxySettings, proxy_service};
 use tumen_model::service::ServiceHealth;
 use tumen_state::Snapshot;
 

@@ -14,7 +14,7 @@ use tumen_env::sim::SimEntropy;
 use tumen_env::tls::{Certificate, PemFile};
 use tumen_env::{Entropy, Env};
 use tumen_gossip::Key;
-use tumen_model::member_name::MEMBER_ATTRIBUTE;
+use tumen_model::cluster::member_name::MEMBER_ATTRIBUTE;
 use tumen_model::{ClusterView, ConfigValue};
 
 use crate::cluster::{Cluster, starts_old};

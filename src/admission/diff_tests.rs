@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::canonicalize::CanonicalDefaults;
 use crate::draft::JobDraft;
-use tumen_model::diff::*;
+use tumen_model::job::diff::*;
 use tumen_model::{Job, SmallMap, Timestamp};
 
 /// The job of the captures, changed by `change`.

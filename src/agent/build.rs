@@ -21,7 +21,7 @@ use tumen_federation as federation;
 use tumen_gossip as gossip;
 use tumen_gossip::{Gossip, PlainGossip};
 use tumen_http::Audit;
-use tumen_model::node::DrainSpec;
+use tumen_model::cluster::node::DrainSpec;
 use tumen_model::operation::NodeCredentials;
 use tumen_model::{Caller, MemberRecord, NodeId, ServerRole};
 use tumen_rpc::serve::Services;
@@ -74,14 +74,14 @@ pub enum BuildError {
     #[error("client setup failed")]
     Client(#[from] client::StartError),
     #[error("could not read or write a file in the agent's state directory")]
-    Identity(#[from] tumen_env::atomic_file::AtomicFileError),
+    Identity(#[from] tumen_env::files::atomic_file::AtomicFileError),
     #[error("could not open the local store")]
-    Store(#[from] tumen_env::store::StoreError),
+    Store(#[from] tumen_env::files::store::StoreError),
     #[error("the path of the host volume \"{name}\" cannot be used")]
     HostVolume {
         name: String,
         #[source]
-        source: tumen_env::alloc_fs::FsError,
+        source: tumen_env::files::alloc_fs::FsError,
     },
     #[error("TLS setup failed")]
     Tls(#[from] TlsError),

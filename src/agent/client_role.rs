@@ -13,12 +13,12 @@ use tumen_drivers::exec::{ExecDriver, ExecOptions, Host, Kind};
 use tumen_drivers::mock::MockDriver;
 use tumen_drivers::network::HostNetworks;
 use tumen_drivers::{Drivers, NodeFacts};
-use tumen_env::alloc_fs::RootedPath;
+use tumen_env::files::alloc_fs::RootedPath;
 use tumen_env::{Env, Store};
-use tumen_model::connect::PROXY_DRIVER;
-use tumen_model::host_network::HostNetwork;
-use tumen_model::node::{GossipTransport, NodeReserved};
-use tumen_model::resources::Amounts;
+use tumen_model::cluster::host_network::HostNetwork;
+use tumen_model::cluster::node::{GossipTransport, NodeReserved};
+use tumen_model::job::connect::PROXY_DRIVER;
+use tumen_model::scheduling::resources::Amounts;
 use tumen_rpc::{Api, Gateway, Nodes, TaskSocket};
 
 use super::build::BuildError;
@@ -142,8 +142,8 @@ fn node_config(
     config: &Config,
     settings: &ClientConfig,
     addrs: Addrs,
-) -> client::fingerprint::NodeConfig {
-    client::fingerprint::NodeConfig {
+) -> client::node::fingerprint::NodeConfig {
+    client::node::fingerprint::NodeConfig {
         name: config.name.clone(),
         datacenter: config.datacenter.clone(),
         node_class: settings.node_class.clone(),

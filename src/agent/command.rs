@@ -7,8 +7,8 @@ use tokio_util::sync::CancellationToken;
 
 use tumen_client::Client;
 use tumen_env::faults::{control, cpu};
-use tumen_env::log::{Format, Level};
 use tumen_env::real::{self, raise_file_limit};
+use tumen_env::telemetry::log::{Format, Level};
 use tumen_env::{Env, LogRing, spawn};
 use tumen_model::error_chain;
 

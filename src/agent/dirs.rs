@@ -4,8 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use tumen_env::Env;
-use tumen_env::alloc_fs::RootedPath;
-use tumen_env::disk::DiskLock;
+use tumen_env::files::alloc_fs::RootedPath;
+use tumen_env::files::disk::DiskLock;
 
 use super::build::BuildError;
 use super::config::Config;

@@ -6,9 +6,10 @@ use sha2::Sha256;
 use tokio::sync::watch;
 
 use tumen_env::Env;
-use tumen_env::atomic_file::{self, AtomicFileError, Magic};
+use tumen_env::files::atomic_file::{self, AtomicFileError, Magic};
 use tumen_gossip::{Key, KeyError, Keyring, PlainGossip};
-use tumen_model::{Level, trust};
+use tumen_model::Level;
+use tumen_model::cluster::trust;
 use tumen_rpc::{AgentError, ClusterToken, KeyringOp, Tokens};
 
 /// The name of the file with the saved keys.

@@ -15,7 +15,7 @@ use tumen_consensus::{Consensus, Role};
 use tumen_env::{Env, LogRing, Metrics};
 use tumen_federation::Federation;
 use tumen_gossip::{Gossip, GossipError};
-use tumen_model::workers::{WorkerConfig, WorkerStatus};
+use tumen_model::cluster::workers::{WorkerConfig, WorkerStatus};
 use tumen_model::{Member, MemberStatus, Members};
 use tumen_rpc as rpc;
 use tumen_rpc::{
@@ -131,7 +131,7 @@ impl LocalAgent {
         let configuration = format!("[{}]", shown.collect::<Vec<_>>().join(" "));
         let last_contact = match status.role {
             Role::Leader => "0".to_string(),
-            _ => tumen_model::duration::format(consensus.last_contact()),
+            _ => tumen_model::text::duration::format(consensus.last_contact()),
         };
         section([
             ("applied_index", status.applied_index.to_string()),

@@ -10,7 +10,7 @@ use super::config::Config;
 use super::log_file::LogFile;
 use super::output::GatedWriter;
 use super::syslog;
-use tumen_env::log::Level;
+use tumen_env::telemetry::log::Level;
 use tumen_env::{Env, Task, spawn};
 
 /// How long the end of the process waits for lines that are not written yet.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use tumen_env::Store;
-use tumen_env::store::{Batch, StoreError};
+use tumen_env::files::store::{Batch, StoreError};
 use tumen_federation::SAVED_REGIONS_KEY;
 use tumen_model::{MemberRecord, MemberStatus, Members, level};
 

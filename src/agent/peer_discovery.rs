@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use tumen_env::{Env, timeout};
-use tumen_model::node::GossipTransport;
+use tumen_model::cluster::node::GossipTransport;
 use tumen_model::{MemberRecord, MemberStatus, Members};
 
 use super::config::JoinConfig;

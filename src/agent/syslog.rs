@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use tokio::net::UnixDatagram;
 use tokio_util::sync::CancellationToken;
 
-use tumen_env::log::{Level, LogLine, LogNext, LogSubscription};
+use tumen_env::telemetry::log::{Level, LogLine, LogNext, LogSubscription};
 
 /// The socket of the system's syslog.
 pub const SOCKET: &str = "/dev/log";

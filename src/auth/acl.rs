@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use super::policy::{Grade, Policy};
 use super::rules::Rules;
-use tumen_model::access::{
+use tumen_model::acl::access::{
     Access, Capability, PoolCapability, VariableCapability, VolumeCapability,
 };
-use tumen_model::{JobId, Namespace, trust};
+use tumen_model::cluster::trust;
+use tumen_model::{JobId, Namespace};
 
 /// Separates the namespace from the path in the patterns for variables. Neither contains it.
 const SEPARATOR: char = '\0';

@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use tumen_model::Timestamp;
-use tumen_model::filter::Filter;
-use tumen_model::sign_in::{AuthConfig, Leeway};
+use tumen_model::acl::sign_in::{AuthConfig, Leeway};
+use tumen_model::text::filter::Filter;
 
 /// The life of a token that has no expiry, or no time from which on it is valid.
 const LEEWAY: Duration = Duration::from_secs(150);

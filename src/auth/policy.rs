@@ -17,7 +17,7 @@
 use serde_json::Value;
 
 use super::syntax::{self, Block};
-use tumen_model::access::{Capability, PoolCapability, VariableCapability, VolumeCapability};
+use tumen_model::acl::access::{Capability, PoolCapability, VariableCapability, VolumeCapability};
 
 use Capability as C;
 

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::policy::{Grade, Policy};
 use super::{Acl, Workload};
-use tumen_model::access::{
+use tumen_model::acl::access::{
     Access, Capability, PoolCapability, VariableCapability, VolumeCapability,
 };
 use tumen_model::{JobId, Namespace};

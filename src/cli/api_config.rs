@@ -8,7 +8,7 @@ use base64::Engine as _;
 
 use super::error::CommandError;
 use super::tls::{TlsClient, TlsFlags};
-use tumen_model::address::join_host_port;
+use tumen_model::text::address::join_host_port;
 
 /// The default address of the agent.
 const DEFAULT_ADDRESS: &str = "http://127.0.0.1:4646";

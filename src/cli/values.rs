@@ -4,7 +4,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use tumen_model::duration;
+use tumen_model::text::duration;
 
 /// A whole number.
 pub fn number<T: FromStr>(text: &str) -> Result<T, &'static str> {

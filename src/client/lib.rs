@@ -8,20 +8,20 @@
 //!
 //! | task | does |
 //! |---|---|
-//! | `alloc poller` | reads from the servers what should run ([`alloc_poller`], [`alloc_diff`]) |
-//! | `alloc sync` | reports statuses and services to the servers ([`alloc_sync`]) |
-//! | `node updater` | takes the fingerprint every 30 s, registers changes ([`node_registration`]) |
-//! | `node identity` | renews the signed identity of the node ([`node_identity`]) |
-//! | `disconnect watcher` | applies `stop_on_client_after` ([`disconnect`]) |
+//! | `alloc poller` | reads from the servers what should run ([`alloc::poller`], [`alloc::diff`]) |
+//! | `alloc sync` | reports statuses and services to the servers ([`alloc::sync`]) |
+//! | `node updater` | takes the fingerprint every 30 s, registers changes ([`node::registration`]) |
+//! | `node identity` | renews the signed identity of the node ([`node::signed_identity`]) |
+//! | `disconnect watcher` | applies `stop_on_client_after` ([`alloc::disconnect`]) |
 //! | `networks` | restores lost firewall rules, repeats failed removals ([`tumen_drivers::network`]) |
-//! | `usage history` | measures the machine and its allocations every 15 s ([`usage_history`]) |
-//! | `eligibility` | ends the drain of the last shutdown, then ends itself ([`drain`]) |
-//! | `template value` | one for each value that templates read ([`task_templates`]) |
-//! | `Vault attributes` | asks Vault for its version, for constraints ([`vault`]) |
-//! | `Vault token …` | one for each task that uses Vault ([`vault`]) |
-//! | `allocation …` | one for each allocation ([`alloc_runner`]), with one for each task below it |
+//! | `usage history` | measures the machine and its allocations every 15 s ([`node::usage_history`]) |
+//! | `eligibility` | ends the drain of the last shutdown, then ends itself ([`node::drain`]) |
+//! | `template value` | one for each value that templates read ([`task::templates`]) |
+//! | `Vault attributes` | asks Vault for its version, for constraints ([`task::vault`]) |
+//! | `Vault token …` | one for each task that uses Vault ([`task::vault`]) |
+//! | `allocation …` | one for each allocation ([`alloc::runner`]), with one for each task below it |
 //!
-//! Start reading at [`Client::start`], then [`alloc_runner::AllocRunner::run`].
+//! Start reading at [`Client::start`], then [`alloc::runner::AllocRunner::run`].
 
 #![cfg_attr(
     test,
@@ -31,42 +31,15 @@
     )
 )]
 
-mod alloc_diff;
-mod alloc_manager;
-mod alloc_poller;
-pub mod alloc_runner;
-mod alloc_sync;
-pub mod artifact;
-mod checks;
-mod core_partition;
-mod created_volumes;
-mod disconnect;
-mod disk_data;
-mod drain;
-pub mod fingerprint;
-mod health;
-mod health_changes;
-mod host_stats;
-mod identity;
-mod lifecycle;
+pub mod alloc;
 mod links;
-mod node_api;
-mod node_identity;
-mod node_meta;
-mod node_registration;
+pub mod node;
 #[doc(hidden)]
 pub mod postcard_types;
-mod restart;
-mod service_registration;
 mod state_db;
-mod task_runner;
-mod task_state;
-mod task_templates;
+pub mod task;
 #[cfg(test)]
 mod tests;
-mod traffic;
-mod usage_history;
-mod vault;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -76,40 +49,42 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use tumen_env::alloc_fs::AllocFs;
-use tumen_env::atomic_file::AtomicFileError;
-use tumen_env::store::StoreError;
+use tumen_env::files::alloc_fs::AllocFs;
+use tumen_env::files::atomic_file::AtomicFileError;
+use tumen_env::files::store::StoreError;
 use tumen_env::{Env, Store, TaskSet};
-use tumen_model::node::GossipTransport;
+use tumen_model::cluster::node::GossipTransport;
 use tumen_model::{Caller, Index, Jwt, Namespace, Node, NodeId, RequestId};
 use tumen_rpc::TaskSocket;
 use tumen_rpc::api::{Api, ApiError, Call, Op};
 use tumen_rpc::node::Nodes;
 
-use alloc_manager::AllocManager;
-use alloc_poller::AllocPoller;
-use alloc_runner::ClientContext;
-use alloc_sync::AllocSync;
-use artifact::ArtifactOptions;
-use created_volumes::CreatedVolumes;
-use disconnect::DisconnectWatcher;
-use drain::EligibilityRestorer;
-use fingerprint::NodeConfig;
-use host_stats::HostStatsCollector;
-use node_meta::{Meta, NodeMeta};
-use node_registration::{
+use alloc::disconnect::DisconnectWatcher;
+use alloc::manager::AllocManager;
+use alloc::poller::AllocPoller;
+use alloc::runner::ClientContext;
+use alloc::sync::AllocSync;
+use node::created_volumes::CreatedVolumes;
+use node::drain::EligibilityRestorer;
+use node::fingerprint::NodeConfig;
+use node::host_stats::HostStatsCollector;
+use node::meta::{Meta, NodeMeta};
+use node::registration::{
     NodeUpdater, Registration, add_attributes, disk_total_mb, fingerprint_node,
 };
-use task_templates::cluster_values;
+use node::usage_history::UsageHistory;
+use task::artifact::ArtifactOptions;
+use task::templates::cluster_values;
+use task::vault::Vault;
 use tumen_drivers::Drivers;
 use tumen_drivers::network::{HostNetworks, Networks};
-use usage_history::UsageHistory;
-use vault::Vault;
 
-pub use identity::{Identity, load as load_existing_identity, load_or_create as load_identity};
+pub use node::identity::{
+    Identity, load as load_existing_identity, load_or_create as load_identity,
+};
 pub use state_db::{AllocRecord, StateDb};
-pub use task_templates::TemplateConfig;
-pub use vault::VaultConfig;
+pub use task::templates::TemplateConfig;
+pub use task::vault::VaultConfig;
 
 /// How long a write to the servers may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -308,7 +283,7 @@ impl Client {
             .keep_identity(self.registered.clone(), token());
         self.tasks.spawn("node identity", renewal);
         let (allocs, drivers) = (self.allocs.clone(), self.context.drivers.clone());
-        let partition = core_partition::run(env.clone(), allocs, drivers, token());
+        let partition = node::core_partition::run(env.clone(), allocs, drivers, token());
         self.tasks.spawn("core partition", partition);
         self.tasks
             .spawn_cancellable("networks", self.context.networks.clone().maintain());

@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use tumen_drivers::TaskDirs;
-use tumen_env::alloc_fs::{AllocFs, FsError, RootedPath};
+use tumen_env::files::alloc_fs::{AllocFs, FsError, RootedPath};
 
 /// What only the agent reads and writes, in the directory of each task.
 pub(super) const PRIVATE: &str = "private";
@@ -68,7 +68,7 @@ fn check(dirs: &TaskDirs, asked: &RootedPath, found: RootedPath) -> Result<Roote
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tumen_env::alloc_fs::NewFile;
+    use tumen_env::files::alloc_fs::NewFile;
     use tumen_env::real::RealAllocFs;
 
     /// The links stand for those of a task that was taken over. CVE-2024-1329 was such a hole.

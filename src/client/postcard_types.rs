@@ -1,9 +1,9 @@
 //! Lists the types that this crate stores with postcard; see `tests/released`.
 
-use super::node_meta::DynamicMeta;
 use super::state_db::AllocRecord;
-use super::task_state::TaskExit;
-use super::task_templates::SavedFile;
+use crate::node::meta::DynamicMeta;
+use crate::task::state::TaskExit;
+use crate::task::templates::SavedFile;
 use tumen_model::level::Roots;
 
 pub fn list(roots: &mut impl Roots) {

@@ -14,17 +14,17 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use tumen_env::Store;
-use tumen_env::store::{Batch, StoreError};
+use tumen_env::files::store::{Batch, StoreError};
 use tumen_model::failpoints::Failpoint;
 use tumen_model::level::{DecodeError, decode_tagged, encode_tagged};
 use tumen_model::volume::CreatedVolume;
 use tumen_model::{AllocId, Allocation, Index, SmallMap, TaskPhase, TaskState, Timestamp};
 
-use super::node_identity::SavedIdentity;
-use super::node_meta::DynamicMeta;
-use super::task_state::{SavedTaskState, TaskExit};
-use super::task_templates::SavedFile;
-use super::vault::VaultAttributes;
+use crate::node::meta::DynamicMeta;
+use crate::node::signed_identity::SavedIdentity;
+use crate::task::state::{SavedTaskState, TaskExit};
+use crate::task::templates::SavedFile;
+use crate::task::vault::VaultAttributes;
 use tumen_drivers::TaskHandle;
 
 const ALLOCS: &[u8] = b"client/alloc/";

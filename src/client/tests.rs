@@ -20,18 +20,18 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::artifact::ArtifactOptions;
-use super::fingerprint::NodeConfig;
 use super::{Client, Config, Dependencies, Identity, TemplateConfig};
+use crate::node::fingerprint::NodeConfig;
+use crate::task::artifact::ArtifactOptions;
 use tumen_admission::canonicalize::CanonicalDefaults;
 use tumen_admission::draft::JobDraft;
 use tumen_drivers::mock::MockDriver;
 use tumen_drivers::{Driver, Drivers};
+use tumen_env::files::store::Batch;
 use tumen_env::sim::{SimAllocFs, SimStore};
-use tumen_env::store::Batch;
 use tumen_env::{Env, Store, timeout};
+use tumen_model::cluster::node::{GossipTransport, NodeReserved};
 use tumen_model::job::{Disconnect, Lifecycle, LifecycleHook, ReconcileChoice};
-use tumen_model::node::{GossipTransport, NodeReserved};
 use tumen_model::service::{AddressMode, Check, CheckKind, CheckThresholds, OnUpdate};
 use tumen_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, AllocUpdate, Allocation, DeploymentHealth,

@@ -40,10 +40,8 @@ use super::{
     types::{Peer, ServerId},
     wire,
 };
-use tumen_env::{
-    Env,
-    atomic_file::{self, AtomicFileError, Magic},
-};
+use tumen_env::Env;
+use tumen_env::files::atomic_file::{self, AtomicFileError, Magic};
 use tumen_model::Members;
 use tumen_rpc::ConnKind;
 

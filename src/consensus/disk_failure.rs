@@ -12,7 +12,7 @@ use openraft::error::Fatal;
 use tokio_util::sync::CancellationToken;
 
 use super::{Consensus, Inner, types::TypeConfig};
-use tumen_env::disk::Open;
+use tumen_env::files::disk::Open;
 
 /// How often a failed disk is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);

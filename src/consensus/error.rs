@@ -12,7 +12,7 @@ use super::{
     log::LogError,
     types::{Peer, ServerId, TypeConfig},
 };
-use tumen_env::atomic_file::AtomicFileError;
+use tumen_env::files::atomic_file::AtomicFileError;
 use tumen_model::Level;
 
 /// The leader's id and address.

@@ -16,10 +16,8 @@ use super::{
     types::ServerId,
     wire::{self, WireError},
 };
-use tumen_env::{
-    Env,
-    disk::{read_all, replace},
-};
+use tumen_env::Env;
+use tumen_env::files::disk::{read_all, replace};
 use tumen_model::level::{DecodeError, UnknownLevel};
 
 const FILE: &str = "identity";

@@ -29,11 +29,9 @@ use super::{
     start::lock,
     types::{LogId, Membership, Payload, Peer, ServerId, SnapshotMeta, StoredMembership},
 };
-use tumen_env::{
-    Env,
-    atomic_file::AtomicFileError,
-    disk::{read_all, replace},
-};
+use tumen_env::Env;
+use tumen_env::files::atomic_file::AtomicFileError;
+use tumen_env::files::disk::{read_all, replace};
 use tumen_state::{RestoreError, State};
 
 /// An upper bound for the number of entries that the survivor can lack.

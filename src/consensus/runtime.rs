@@ -27,7 +27,7 @@ use openraft_rt::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 use tokio::{task::futures::TaskLocalFuture, time};
 
-use tumen_env::process;
+use tumen_env::task::process;
 
 /// How many times longer than openraft allows a request may take. openraft gives up a heartbeat when
 /// the next one is due; between distant servers none would ever be answered, and a leader that no
@@ -140,7 +140,7 @@ impl AsyncRuntime for Tokio {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        let future = tumen_env::task_list::listed("openraft".into(), future);
+        let future = tumen_env::telemetry::task_list::listed("openraft".into(), future);
         match SLOWDOWN.try_with(Clone::clone) {
             Ok(slowdown) => process::start(slowdown.scope(future)),
             Err(_) => process::start(future),

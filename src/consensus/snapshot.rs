@@ -19,10 +19,8 @@ use super::{
     types::{LogId, SnapshotMeta, StoredMembership},
     wire::{self, WireError, WireLogId, WireStoredMembership},
 };
-use tumen_env::{
-    Env,
-    disk::{read_all, replace},
-};
+use tumen_env::Env;
+use tumen_env::files::disk::{read_all, replace};
 use tumen_state::{RestoreError, State};
 
 const MAGIC: [u8; 8] = *b"TUMNSNP\x01";

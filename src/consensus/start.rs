@@ -30,7 +30,8 @@ use super::{
     timing::Timing,
     types::{Peer, Raft, Runtime},
 };
-use tumen_env::{Env, TaskSet, disk::DiskLock};
+use tumen_env::files::disk::DiskLock;
+use tumen_env::{Env, TaskSet};
 use tumen_model::failpoints::Failpoint;
 use tumen_rpc::Pool;
 use tumen_state::Store;

@@ -14,7 +14,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::runtime::Slowdown;
-use tumen_env::{Env, disk::Open};
+use tumen_env::Env;
+use tumen_env::files::disk::Open;
 
 /// How many syncs are measured.
 const SYNCS: usize = 20;

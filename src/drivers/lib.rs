@@ -41,7 +41,7 @@ use futures_util::future::{BoxFuture, ready};
 
 use crate::task_env::TaskPaths;
 use tumen_model::AllocId;
-use tumen_model::cores::CoreSet;
+use tumen_model::cluster::cores::CoreSet;
 use tumen_rpc::node::{ExecStream, TaskStats};
 
 pub use error::{DriverError, StartError};
@@ -237,13 +237,13 @@ pub(crate) mod testing {
     //! Helpers for the tests of all drivers.
 
     use super::*;
-    use tumen_model::driver_config::DriverConfig;
     use tumen_model::job::LogConfig;
+    use tumen_model::job::driver_config::DriverConfig;
 
     /// A task's `config` block, given in JSON.
     pub(crate) fn config(driver: &str, json: &str) -> DriverConfig {
         let mut from = serde_json::Deserializer::from_str(json);
-        let value = tumen_model::value::plain_json::deserialize(&mut from).unwrap();
+        let value = tumen_model::job::value::plain_json::deserialize(&mut from).unwrap();
         DriverConfig::decode(driver, &value).unwrap()
     }
 

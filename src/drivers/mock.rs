@@ -20,9 +20,9 @@ use super::{
 };
 use crate::logs::{Output, file_name};
 use crate::task_env::TaskPaths;
-use tumen_env::alloc_fs::RootedPath;
+use tumen_env::files::alloc_fs::RootedPath;
 use tumen_env::{AllocFs, Clock, TaskSet};
-use tumen_model::driver_config::{DriverConfig, MockConfig};
+use tumen_model::job::driver_config::{DriverConfig, MockConfig};
 use tumen_rpc::node::{ExecOutput, ExecStream, TaskStats};
 
 const NAME: &str = "mock_driver";

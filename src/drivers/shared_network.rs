@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{TaskPort, task_ports};
-use tumen_model::resources::{CniRequest, Dns, NetworkStatus};
+use tumen_model::scheduling::resources::{CniRequest, Dns, NetworkStatus};
 use tumen_model::{AllocId, Allocation};
 
 /// A network to create.

@@ -10,10 +10,10 @@ use tokio_util::sync::CancellationToken;
 use super::SharedNetwork;
 use super::handle::LogTarget;
 use crate::task_env::TaskPaths;
-use tumen_model::cores::CoreSet;
-use tumen_model::driver_config::DriverConfig;
+use tumen_model::cluster::cores::CoreSet;
+use tumen_model::job::driver_config::DriverConfig;
 use tumen_model::job::{LogConfig, Task};
-use tumen_model::resources::Dns;
+use tumen_model::scheduling::resources::Dns;
 use tumen_model::volume::VolumeMount;
 use tumen_model::{AllocId, Allocation, NodeId};
 

@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 
 use crate::{SharedNetwork, TaskResources, granted_cores, granted_gpus};
-use tumen_model::address::join_host_port;
-use tumen_model::cores;
+use tumen_model::cluster::cores;
+use tumen_model::job::connect;
+use tumen_model::job::reference::{is_name, quoted_key, variable_name};
 use tumen_model::job::{Task, TaskGroup};
-use tumen_model::reference::{is_name, quoted_key, variable_name};
-use tumen_model::resources::AllocatedPort;
-use tumen_model::resources::NetworkStatus;
-use tumen_model::{Allocation, ConfigValue, Node, connect};
+use tumen_model::scheduling::resources::AllocatedPort;
+use tumen_model::scheduling::resources::NetworkStatus;
+use tumen_model::text::address::join_host_port;
+use tumen_model::{Allocation, ConfigValue, Node};
 
 /// The name of the Task API's socket in the directory for secrets.
 pub const API_SOCKET: &str = "api.sock";

@@ -6,7 +6,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use tumen_env::{Clock, timeout};
-use tumen_model::why::{AllocWhy, CheckWhy, LogTail, TaskWhy, Verdict, Why, logs_command};
+use tumen_model::scheduling::why::{
+    AllocWhy, CheckWhy, LogTail, TaskWhy, Verdict, Why, logs_command,
+};
 use tumen_model::{Capability, Namespace, Purpose};
 use tumen_rpc::api::{Api, ApiError, Body, Query, QueryResponse, Read};
 use tumen_rpc::node::{

@@ -178,7 +178,7 @@ wire! {
         pub next_periodic_launch: Option<Rfc3339Time>,
         /// With `why=true`: why the groups of `failed_tg_allocs` find no node.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-        pub placements: BTreeMap<String, tumen_model::why::Placement>,
+        pub placements: BTreeMap<String, tumen_model::scheduling::why::Placement>,
         pub warnings: String,
     }
 

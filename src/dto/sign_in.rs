@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::nullable;
 use super::time::{DurationString, Rfc3339Time, nanos};
-use tumen_model::duration;
+use tumen_model::text::duration;
 
 wire! {
     /// An auth method.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use tumen_model::{Timestamp, duration};
+use tumen_model::Timestamp;
+use tumen_model::text::duration;
 
 /// The zero time of Go, which stands for an unset time.
 const UNSET: &str = "0001-01-01T00:00:00Z";

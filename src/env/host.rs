@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use tumen_model::cores::CoreSet;
+use tumen_model::cluster::cores::CoreSet;
 
 /// Properties of the machine. Only the free disk space changes while the agent runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

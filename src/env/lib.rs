@@ -15,44 +15,31 @@
     )
 )]
 
-pub mod alloc_fs;
-pub mod archive;
-pub mod atomic_file;
-pub mod backoff;
 mod clock;
-pub mod disk;
 mod entropy;
 pub mod faults;
-pub mod fetch;
+pub mod files;
 pub mod host;
-pub mod http1;
-pub mod log;
-pub mod metrics;
-mod net;
-pub mod pprof;
-pub mod process;
-pub mod prometheus;
+pub mod net;
 pub mod real;
-mod runtime;
 pub mod sim;
-pub mod store;
-mod task;
-pub mod task_list;
+pub mod task;
+pub mod telemetry;
 pub mod tls;
 
 use std::{net::IpAddr, sync::Arc};
 
-pub use alloc_fs::AllocFs;
 pub use clock::{Clock, Elapsed, SteadyClock, timeout, timeout_at};
-pub use disk::{Disk, DiskFile};
 pub use entropy::Entropy;
+pub use files::alloc_fs::AllocFs;
+pub use files::disk::{Disk, DiskFile};
+pub use files::store::{Store, Stores};
 pub use host::Host;
-pub use log::LogRing;
-pub use metrics::Metrics;
 pub use net::{Conn, Datagram, Listener, Net, Stream};
-pub use runtime::Runtime;
-pub use store::{Store, Stores};
+pub use task::runtime::Runtime;
 pub use task::{Task, TaskError, TaskSet, blocking, spawn, spawn_essential};
+pub use telemetry::log::LogRing;
+pub use telemetry::metrics::Metrics;
 
 use tumen_model::Level;
 

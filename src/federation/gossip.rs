@@ -11,7 +11,7 @@ use futures_util::future::{join_all, select_ok};
 use super::wire::{RegionRequest, RegionResponse, Report};
 use super::{Federation, REQUEST_TIMEOUT};
 use tumen_env::Store;
-use tumen_env::store::{Batch, StoreError};
+use tumen_env::files::store::{Batch, StoreError};
 use tumen_model::{MemberRecord, level};
 
 /// The key of the saved servers in the agent's store.

@@ -9,7 +9,8 @@ use futures_util::future::BoxFuture;
 use super::Federation;
 use super::tunnel::TunnelSender;
 use super::wire::{RegionRequest, RegionResponse};
-use tumen_model::{Caller, error_chain};
+use tumen_model::Caller;
+use tumen_model::error_chain;
 use tumen_rpc::handshake::Connection;
 use tumen_rpc::services::{decode, encode};
 use tumen_rpc::{

@@ -14,8 +14,10 @@ use super::context::Ctx;
 use super::error::HttpError;
 use super::identity;
 use tumen_dto::Rfc3339Time;
+use tumen_model::Timestamp;
 use tumen_model::acl::{AclObjects, AclRead};
-use tumen_model::{Timestamp, error_chain, glob};
+use tumen_model::error_chain;
+use tumen_model::glob;
 use tumen_rpc::{Body, Query, Read};
 
 /// Where the lines go.

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use axum::http::HeaderMap;
 
-use tumen_model::address::IpRange;
+use tumen_model::text::address::IpRange;
 
 pub(super) const FORWARDED_FOR: &str = "x-forwarded-for";
 

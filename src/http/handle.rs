@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use tumen_env::{TaskSet, timeout};
-use tumen_model::address::IpRange;
+use tumen_model::text::address::IpRange;
 use tumen_rpc::CallerApi;
 use tumen_rpc::frame::RESPONSE_MAX;
 

@@ -7,7 +7,7 @@ use tokio::io::AsyncWriteExt;
 use tokio_util::sync::CancellationToken;
 
 use tumen_env::Env;
-use tumen_env::metrics::{Key, Snapshot};
+use tumen_env::telemetry::metrics::{Key, Snapshot};
 
 use super::{App, nomad_metrics};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
 
-use tumen_env::metrics::Key;
+use tumen_env::telemetry::metrics::Key;
 use tumen_env::timeout;
 use tumen_model::{AllocClientStatus, Allocation, Node, NodeId};
 use tumen_rpc::node::{AllocStats, HostStats, TaskStats};

@@ -6,7 +6,7 @@ use uuid::fmt::Hyphenated;
 
 use super::error::HttpError;
 use super::params::Params;
-use tumen_model::filter::Filter;
+use tumen_model::text::filter::Filter;
 use tumen_rpc::api::Part;
 
 /// The sort key of an item. The key of a page's first item is the page's token.

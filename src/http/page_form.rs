@@ -27,7 +27,7 @@ use super::handle::RequestHandler;
 use super::params::Params;
 use super::{identity, respond};
 use tumen_dto::page::{ACT, Page, PageRequest, RUN, encoded};
-use tumen_model::duration;
+use tumen_model::text::duration;
 
 /// The longest response that is read.
 const RESPONSE_MAX: usize = 16 << 20;

@@ -98,7 +98,7 @@ impl Params {
     pub(crate) fn wait(&self) -> Result<Option<Duration>, HttpError> {
         match self.text("wait") {
             "" => Ok(None),
-            text => tumen_model::duration::parse(text)
+            text => tumen_model::text::duration::parse(text)
                 .ok()
                 .and_then(|nanos| u64::try_from(nanos).ok())
                 .map(|nanos| Some(Duration::from_nanos(nanos)))

@@ -22,7 +22,8 @@ use super::handle::StreamingResponse;
 use super::{identity, respond};
 use tumen_dto::page::encoded;
 use tumen_federation::{Federation, NoPath};
-use tumen_model::{Member, MemberStatus, error_chain};
+use tumen_model::error_chain;
+use tumen_model::{Member, MemberStatus};
 
 /// How many connections to other regions are kept for further requests. Opening one takes four round
 /// trips.

@@ -14,7 +14,7 @@ use super::schema::{Field, Kind, Object, Schema};
 use super::scope::Scope;
 use super::types::Type;
 use super::value::{MAP_NODE_BYTES, Value};
-use tumen_model::duration;
+use tumen_model::text::duration;
 
 /// A block of the source, or one that a `dynamic` block generates.
 pub(super) struct ExpandedBlock<'b> {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::schema::{Field, JOB, Kind, Schema};
 use super::{NoHostAccess, Source, Variables, parse};
 use tumen_admission::canonicalize::CanonicalDefaults;
-use tumen_model::driver_config;
+use tumen_model::job::driver_config;
 use tumen_test_support::reference_page::check;
 
 /// Arguments with a fixed set of values.

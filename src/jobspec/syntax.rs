@@ -6,7 +6,7 @@ use hcl_edit::visit_mut::VisitMut as _;
 use super::diag::{Diagnostic, Source};
 use super::scan;
 use super::strip::TemplateTrimmer;
-use tumen_model::reference::is_name;
+use tumen_model::job::reference::is_name;
 
 /// Parses a text. Returns the errors that [`scan`] finds, or else the one of the parser.
 pub(super) fn parse(source: &Source) -> Result<Body, Vec<Diagnostic>> {

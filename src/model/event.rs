@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::acl::{AclPolicy, AclRole, AclToken};
 use super::ids::Namespace;
-use super::pool::NodePool;
 use super::{
     Allocation, Deployment, Evaluation, Index, Job, Node, ServiceRegistration, VariableMeta,
 };
+use crate::cluster::pool::NodePool;
 
 /// The kind of the object that has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Index;
-use super::claims::{self, ExtraClaims};
-use super::glob::glob;
-use super::identity::Identity;
 use super::ids::Namespace;
 use super::job::JobSpec;
-use super::pool;
 use super::quota::Quota;
+use crate::acl::claims::{self, ExtraClaims};
+use crate::acl::identity::Identity;
+use crate::cluster::pool;
+use crate::text::glob::glob;
 
 /// The longest description, in bytes.
 const DESCRIPTION_MAX: usize = 256;

@@ -13,12 +13,12 @@ use uuid::Uuid;
 
 use super::job::{JobSpec, JobSubmission};
 use super::level::HintSince;
-use super::node::{DrainSpec, Eligibility};
-use super::scaling::ScalingNote;
 use super::variable::Items;
 use super::{
     AllocId, DeploymentId, Index, JobKey, Namespace, NodeId, ServiceRegistration, Timestamp,
 };
+use crate::cluster::node::{DrainSpec, Eligibility};
+use crate::job::scaling::ScalingNote;
 
 /// Registers a job.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

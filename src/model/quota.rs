@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::Index;
-use super::alloc::Allocation;
 use super::namespace;
-use super::resources::AllocatedResources;
+use crate::scheduling::alloc::Allocation;
+use crate::scheduling::resources::AllocatedResources;
 
 /// The longest description, in bytes.
 const DESCRIPTION_MAX: usize = 256;

@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use crate::cluster::node::{DriverInfo, NodeReserved, NodeResources};
 use crate::job::{
     DelayFunction, DiskData, HealthCheck, JobSpec, LogConfig, MigrateStrategy, ReschedulePolicy,
     RestartMode, RestartPolicy, UpdateStrategy,
 };
-use crate::node::{DriverInfo, NodeReserved, NodeResources};
-use crate::resources::{Amounts, Network, PortRequest};
+use crate::scheduling::alloc;
+use crate::scheduling::resources::{Amounts, Network, PortRequest};
 use crate::{
     AllocClientStatus, AllocDesiredStatus, AllocId, AllocatedResources, AllocatedTask, Allocation,
     ConfigValue, Deployment, DeploymentGroup, DeploymentId, DeploymentStatus, DesiredTransition,
     Eligibility, EvalId, EvalTrigger, Evaluation, Job, JobType, Node, NodeId, NodeStatus,
-    Resources, SmallMap, Task, TaskGroup, Timestamp, alloc,
+    Resources, SmallMap, Task, TaskGroup, Timestamp,
 };
 
 /// The UUID with the value `n`.

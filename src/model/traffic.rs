@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Node;
-use super::connect::MeshService;
+use crate::job::connect::MeshService;
 
 /// The counter of HTTP requests to an ingress, by `namespace`, `service`, `router` and `code`.
 pub const REQUESTS: &str = "tumen.ingress.request";

@@ -7,8 +7,8 @@ use uuid::Uuid;
 
 use super::Index;
 use super::ids::{AllocId, JobKey, NodeId, derived_id};
-use super::node::Node;
 use super::time::Timestamp;
+use crate::cluster::node::Node;
 
 /// A directory that a node offers to jobs: `host_volume` in the agent's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

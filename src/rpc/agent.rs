@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Inspection, LogFrames, NodeError};
 use tumen_env::{LogRing, Metrics};
-use tumen_model::address::IpRange;
-use tumen_model::workers::{WorkerConfig, WorkerStatus};
+use tumen_model::cluster::workers::{WorkerConfig, WorkerStatus};
+use tumen_model::text::address::IpRange;
 use tumen_model::{Members, NodeId};
 
 /// One agent. `http` uses the one in its process, and reaches others over the pool.

@@ -15,7 +15,7 @@ use super::services::{NodeService, decode, distrust, refuse, send_frames};
 use super::stream::RawStream;
 use super::wire::StreamRequest;
 use tumen_env::LogRing;
-use tumen_env::log::{Format, LogNext};
+use tumen_env::telemetry::log::{Format, LogNext};
 use tumen_model::{Access, Caller};
 
 /// Asks for the lines in an agent's buffer, and all new ones.

@@ -15,27 +15,27 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use tumen_model::acl::identity::{IntroductionRequest, PublicKeys, Token, TokenRequest};
 use tumen_model::acl::{AclObjects, AclRead, AclWrite};
-use tumen_model::autopilot::AutopilotConfig;
-use tumen_model::child_job::Dispatched;
-use tumen_model::connect::{CertificateRequest, MeshService, ProxyCertificate};
-use tumen_model::diff::JobDiff;
+use tumen_model::cluster::autopilot::AutopilotConfig;
+use tumen_model::cluster::pool::NodePool;
+use tumen_model::cluster::replication::Replicated;
+use tumen_model::cluster::root_key::{RootKeyInfo, RootKeyMeta};
+use tumen_model::cluster::trust::Trust;
 use tumen_model::event::{Event, EventFilter};
-use tumen_model::identity::{IntroductionRequest, PublicKeys, Token, TokenRequest};
 use tumen_model::job::JobSubmission;
+use tumen_model::job::child_job::Dispatched;
+use tumen_model::job::connect::{CertificateRequest, MeshService, ProxyCertificate};
+use tumen_model::job::diff::JobDiff;
+use tumen_model::job::multiregion::{MultiregionWrite, Progress};
+use tumen_model::job::scaling::ScalingEvent;
 use tumen_model::level::{HintSince, Since, UnitSince, VariantSince};
-use tumen_model::multiregion::{MultiregionWrite, Progress};
 use tumen_model::namespace::{NamespaceSpec, NamespaceWrite};
 use tumen_model::operation::*;
-use tumen_model::pool::NodePool;
 use tumen_model::quota::QuotaUsage;
-use tumen_model::replication::Replicated;
-use tumen_model::root_key::{RootKeyInfo, RootKeyMeta};
-use tumen_model::scaling::ScalingEvent;
-use tumen_model::trust::Trust;
-use tumen_model::view::SchedulerConfig;
+use tumen_model::scheduling::view::SchedulerConfig;
+use tumen_model::scheduling::why::{Subject, Why};
 use tumen_model::volume::VolumeClaim;
-use tumen_model::why::{Subject, Why};
 use tumen_model::{
     Access, AllocId, AllocMetric, AllocUpdate, Allocation, Caller, Deployment, DeploymentId,
     EvalId, Evaluation, Index, Job, JobKey, Level, MemberStatus, Namespace, Node, NodeId, Purpose,
@@ -282,7 +282,7 @@ pub enum Body {
     Why(Option<Box<Why>>),
     AutopilotConfig(AutopilotConfig),
     ClusterHealth(ClusterHealth),
-    /// A packed [`Archive`](tumen_env::archive::Archive).
+    /// A packed [`Archive`](tumen_env::files::archive::Archive).
     Snapshot(Bytes),
     /// With its items decrypted.
     Variable(#[serde(with = "VariantSince::<3>")] Option<Arc<Variable>>),
@@ -300,7 +300,7 @@ pub enum Body {
     Quotas(#[serde(with = "VariantSince::<3>")] Vec<QuotaUsage>),
     /// `None`: there is no such proxy.
     ProxyCertificate(#[serde(with = "VariantSince::<3>")] Option<ProxyCertificate>),
-    /// Patterns, as in [`ProxySettings::sources`](tumen_model::connect::ProxySettings::sources).
+    /// Patterns, as in [`ProxySettings::sources`](tumen_model::job::connect::ProxySettings::sources).
     Sources(#[serde(with = "VariantSince::<3>")] Option<Vec<String>>),
     Events {
         /// Up to here, the events are complete.
@@ -576,10 +576,10 @@ pub struct PlannedJob {
     pub next_launch: Option<Timestamp>,
     /// Why the failed groups find no node, unless a quota is the reason.
     #[serde(with = "HintSince::<5>")]
-    pub placements: SmallMap<String, tumen_model::why::Placement>,
+    pub placements: SmallMap<String, tumen_model::scheduling::why::Placement>,
 }
 
-pub use tumen_model::diff::DesiredUpdates;
+pub use tumen_model::job::diff::DesiredUpdates;
 
 /// Why the cluster did not perform a request. `http::error` maps each to one HTTP status.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]

@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::{InspectionOpen, LogOpen};
-use tumen_env::alloc_fs::TreeEntry;
-use tumen_model::connect::MeshService;
+use tumen_env::files::alloc_fs::TreeEntry;
+use tumen_model::job::connect::MeshService;
 use tumen_model::level::{UnitSince, VariantSince};
 use tumen_model::traffic::{PeerTraffic, RouteTraffic};
 use tumen_model::usage::Sample;

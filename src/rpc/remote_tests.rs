@@ -22,7 +22,8 @@ use super::{
     *,
 };
 use tumen_env::{Task, TaskSet, sim::SimWorld, spawn};
-use tumen_model::{AllocId, NodeId, RequestId, root_key::RootKey};
+use tumen_model::cluster::root_key::RootKey;
+use tumen_model::{AllocId, NodeId, RequestId};
 
 /// A server that responds with its own number, or with the address of its leader.
 struct Fake {

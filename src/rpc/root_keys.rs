@@ -10,7 +10,7 @@ use super::call_error::CallError;
 use super::handshake::ConnKind;
 use super::pool::Pool;
 use super::wire::{ApiRequest, ApiResponse};
-use tumen_model::root_key::RootKey;
+use tumen_model::cluster::root_key::RootKey;
 
 /// The root keys of one server.
 pub trait RootKeyApi: Send + Sync {

@@ -35,7 +35,7 @@ use super::{
 };
 use tumen_env::{Conn, Env, Listener, TaskSet};
 use tumen_model::Level;
-use tumen_model::member_name::MemberName;
+use tumen_model::cluster::member_name::MemberName;
 
 /// The maximum number of connections of an agent; every member may have several.
 pub const CONNECTIONS_MAX: usize = 32_768;

@@ -18,7 +18,7 @@ use super::{
     tls::PeerRole,
     wire::{AgentRequest, AgentResponse, ApiRequest, ApiResponse, StreamOpened, StreamRequest},
 };
-use tumen_model::member_name::{MEMBER_ATTRIBUTE, MemberName};
+use tumen_model::cluster::member_name::{MEMBER_ATTRIBUTE, MemberName};
 use tumen_model::{Caller, Level};
 
 /// Serves connections of kind `Api` on a server.

@@ -22,7 +22,7 @@ use super::handshake::{ConnKind, ConnRefusal, HANDSHAKE_TIMEOUT};
 use super::join;
 use tumen_env::tls::{self, ClientConfig, ServerConfig};
 use tumen_env::{Clock, Conn, Env, timeout};
-use tumen_model::member_name::{MemberName, RemovedAgents};
+use tumen_model::cluster::member_name::{MemberName, RemovedAgents};
 
 /// How often a failed handshake is logged as a warning.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use tumen_env::backoff::Backoff;
+use tumen_env::task::backoff::Backoff;
 use tumen_env::{Env, TaskSet};
 use tumen_model::Index;
 

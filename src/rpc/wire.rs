@@ -12,8 +12,8 @@ use super::{
     node::{ExecOpen, NodeError, StreamOpen},
 };
 use tumen_model::Member;
+use tumen_model::cluster::root_key::RootKey;
 use tumen_model::level::VariantSince;
-use tumen_model::root_key::RootKey;
 
 /// A request to the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

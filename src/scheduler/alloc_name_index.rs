@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tumen_model::alloc::alloc_name;
+use tumen_model::scheduling::alloc::alloc_name;
 use tumen_model::{Allocation, JobId};
 
 /// Tracks which names of a group are in use.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tumen_model::diff::DesiredUpdates;
-use tumen_model::plan::DeploymentUpdate;
+use tumen_model::job::diff::DesiredUpdates;
+use tumen_model::scheduling::plan::DeploymentUpdate;
 use tumen_model::{
     AllocClientStatus, AllocId, Allocation, Deployment, DeploymentGroup, DeploymentId, EvalId,
     Evaluation, Job, NodeId,

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use regex::Regex;
 
-use tumen_model::reference::quoted_key;
-use tumen_model::{Node, Operand, go_regex};
+use tumen_model::job::reference::quoted_key;
+use tumen_model::text::go_regex;
+use tumen_model::{Node, Operand};
 
 /// Resolves one side of a constraint: the node's value for `${…}`, `None` if it has none; any other
 /// text is a literal.
@@ -81,8 +82,8 @@ impl ConstraintChecker {
             Operand::Greater => order(left, right) == Some(Ordering::Greater),
             Operand::GreaterOrEqual => order(left, right).is_some_and(Ordering::is_ge),
             Operand::Regexp => self.matches(left, right),
-            Operand::Version => tumen_model::version::satisfies(left, right, false),
-            Operand::Semver => tumen_model::version::satisfies(left, right, true),
+            Operand::Version => tumen_model::text::version::satisfies(left, right, false),
+            Operand::Semver => tumen_model::text::version::satisfies(left, right, true),
             Operand::SetContains | Operand::SetContainsAll => {
                 items(right).all(|wanted| items(left).any(|has| has == wanted))
             }

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use tumen_model::cores::{CoreSet, NumaAffinity};
-use tumen_model::resources::Amounts;
+use tumen_model::cluster::cores::{CoreSet, NumaAffinity};
+use tumen_model::scheduling::resources::Amounts;
 use tumen_model::{AllocatedResources, Node, TaskGroup};
 
 /// The tasks of a group that ask for cores.
@@ -89,7 +89,7 @@ fn take(free: &mut [CoreSet], count: usize, numa: NumaAffinity) -> Option<CoreSe
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tumen_model::cores::text;
+    use tumen_model::cluster::cores::text;
     use tumen_model::testing::{job, node};
 
     /// The cores that tasks with these requests get on a node with three NUMA nodes.

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::constraints::{ConstraintChecker, resolve};
-use tumen_model::device::{AllocatedDevices, DeviceRequest, NodeDevices};
+use tumen_model::cluster::device::{AllocatedDevices, DeviceRequest, NodeDevices};
 use tumen_model::{Affinity, Constraint, Node, TaskGroup};
 
 /// The requests of a group, with their tasks.

@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use super::constraints::{ConstraintChecker, is_unique, resolve};
 use super::devices::DeviceRequests;
+use tumen_model::cluster::node::{CNI_ATTRIBUTE, NFTABLES_ATTRIBUTE};
+use tumen_model::cluster::pool;
+use tumen_model::glob;
 use tumen_model::job::NETWORK_DRIVER;
-use tumen_model::node::{CNI_ATTRIBUTE, NFTABLES_ATTRIBUTE};
-use tumen_model::resources::{Network, NetworkMode, PortRequest};
+use tumen_model::scheduling::resources::{Network, NetworkMode, PortRequest};
 use tumen_model::volume::{VolumeClaim, VolumeRequest};
 use tumen_model::{
     AllocMetric, Allocation, ClusterView, Constraint, Job, Namespace, Node, Operand, TaskGroup,
-    glob, pool,
 };
 
 /// Why a node is not a candidate for a job.

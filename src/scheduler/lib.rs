@@ -18,7 +18,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tumen_model::diff::DesiredUpdates;
+use tumen_model::job::diff::DesiredUpdates;
 use tumen_model::{
     AllocMetric, Allocation, ClusterView, DeploymentId, EvalStatus, EvalTrigger, Evaluation, Job,
     JobKey, JobType, Node, Plan, SmallMap, Timestamp,

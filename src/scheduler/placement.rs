@@ -11,12 +11,13 @@ use super::preemption;
 use super::proposed_nodes::ProposedNodes;
 use super::rank::{PlacementRequest, Ranker};
 use super::reschedule::next_tracker;
-use tumen_model::plan::PlannedStop;
 use tumen_model::quota::{QuotaAmounts, QuotaHit, QuotaUsage};
+use tumen_model::scheduling::alloc;
+use tumen_model::scheduling::plan::PlannedStop;
 use tumen_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, AllocMetric, AllocatedResources, Allocation,
     ClusterView, DeploymentHealth, DeploymentId, DesiredTransition, Evaluation, Index, Job, Node,
-    NodeId, Plan, SmallMap, TaskGroup, Timestamp, alloc,
+    NodeId, Plan, SmallMap, TaskGroup, Timestamp,
 };
 
 mod system;

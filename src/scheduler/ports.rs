@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::ids::Ids;
-use tumen_model::host_network::HostNetwork;
-use tumen_model::resources::PortRequest;
+use tumen_model::cluster::host_network::HostNetwork;
+use tumen_model::scheduling::resources::PortRequest;
 use tumen_model::{AllocatedPort, Node, NodeUsage, TaskGroup};
 
 /// The range of dynamic ports on nodes that configure none.

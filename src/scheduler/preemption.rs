@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::proposed_nodes::ProposedNodes;
 use super::rank::{PlacementRequest, Ranker};
-use tumen_model::metric::{NodeScore, Scorer};
+use tumen_model::scheduling::metric::{NodeScore, Scorer};
 use tumen_model::{Allocation, ClusterView, Job, Node, NodeId, Plan, SmallMap};
 
 /// How much more important than its victims a job must be.

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tumen_model::proposed_usage::ProposedUsage;
+use tumen_model::scheduling::proposed_usage::ProposedUsage;
 use tumen_model::{AllocatedResources, Allocation, ClusterView, NodeId, NodeUsage};
 
 /// The nodes with the changes of the plan so far.

@@ -17,10 +17,10 @@ use super::ports::{PortConflict, PortRequests};
 use super::proposed_nodes::ProposedNodes;
 use super::ranked_node::{NodeQueue, RankedNode, Score};
 use super::spread::Spreads;
-use tumen_model::cores::CoreSet;
-use tumen_model::metric::{NodeScore, Scorer};
-use tumen_model::resources::Amounts;
-use tumen_model::view::Algorithm;
+use tumen_model::cluster::cores::CoreSet;
+use tumen_model::scheduling::metric::{NodeScore, Scorer};
+use tumen_model::scheduling::resources::Amounts;
+use tumen_model::scheduling::view::Algorithm;
 use tumen_model::volume::VolumeClaim;
 use tumen_model::{
     Affinity, AllocMetric, AllocatedResources, AllocatedTask, Allocation, ClusterView, Job,

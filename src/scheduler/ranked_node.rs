@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-use tumen_model::metric::{NodeScore, Scorer};
+use tumen_model::scheduling::metric::{NodeScore, Scorer};
 use tumen_model::{AllocMetric, NodeId};
 
 /// What the parts of a score are for.

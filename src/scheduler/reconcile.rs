@@ -11,8 +11,8 @@ use super::changes::JobChanges;
 use super::feasibility::Candidates;
 use super::ids::Ids;
 use super::{reconcile_group, reconcile_system};
-use tumen_model::deployment::description;
-use tumen_model::plan::DeploymentUpdate;
+use tumen_model::scheduling::deployment::description;
+use tumen_model::scheduling::plan::DeploymentUpdate;
 use tumen_model::{
     Allocation, ClusterView, Deployment, DeploymentGroup, DeploymentStatus, Evaluation, Job,
     SmallMap, Timestamp,

@@ -17,7 +17,7 @@ use super::feasibility::{
 use super::ids::Ids;
 use super::reconcile::{Context, is_of_version};
 use super::reconcile_group::deployment_group;
-use tumen_model::alloc::alloc_name;
+use tumen_model::scheduling::alloc::alloc_name;
 use tumen_model::{
     AllocClientStatus, Allocation, DeploymentGroup, DeploymentStatus, EvalTrigger, Evaluation,
     Node, NodeId, TaskGroup,

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::{Ctx, identity};
 use tumen_auth::policy::Policy;
 use tumen_auth::{Acl, Workload};
-use tumen_model::access::Secret;
+use tumen_model::acl::access::Secret;
 use tumen_model::acl::{ANONYMOUS, AclPolicy, AclToken};
 use tumen_model::operation::NodeCredentials;
 use tumen_model::{AllocId, Allocation, Caller, ClusterView, Index, JobId, NodeId};

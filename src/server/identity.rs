@@ -10,10 +10,10 @@ use uuid::Uuid;
 
 use super::{Ctx, secrets};
 use tumen_auth::jwt;
-use tumen_model::access::Jwt;
-use tumen_model::claims::ExtraClaims;
-use tumen_model::identity::{AUDIENCE, Identity};
-use tumen_model::root_key::RootKey;
+use tumen_model::acl::access::Jwt;
+use tumen_model::acl::claims::ExtraClaims;
+use tumen_model::acl::identity::{AUDIENCE, Identity};
+use tumen_model::cluster::root_key::RootKey;
 use tumen_model::{Caller, Timestamp};
 use tumen_state::Snapshot;
 

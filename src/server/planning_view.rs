@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tumen_model::quota::QuotaUsage;
-use tumen_model::view::SchedulerConfig;
+use tumen_model::scheduling::view::SchedulerConfig;
 use tumen_model::volume::VolumeClaim;
 use tumen_model::{
     AllocId, Allocation, ChildCounts, ClusterView, Deployment, Index, Job, JobKey, Namespace, Node,

@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use tumen_model::Index;
-use tumen_model::access::Secret;
+use tumen_model::acl::access::Secret;
+use tumen_model::acl::sign_in::{AuthMethod, BindingRule};
 use tumen_model::acl::{AclPolicy, AclRole, AclToken, OneTimeToken};
-use tumen_model::sign_in::{AuthMethod, BindingRule};
 
 /// A change of access control. Objects without a create index are new.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

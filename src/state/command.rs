@@ -12,20 +12,20 @@ use super::acl_command::{AclChange, AclGarbage};
 use super::pack::StoredPlan;
 use super::variable_command::{ReencryptedItems, RootKeyChange, VariableChange};
 use tumen_model::acl::AclObjects;
-use tumen_model::autopilot::AutopilotConfig;
-use tumen_model::child_job::Dispatched;
-use tumen_model::deployment::Deployment;
+use tumen_model::cluster::autopilot::AutopilotConfig;
+use tumen_model::cluster::node::{Drain, DrainStatus, NodeEvent};
+use tumen_model::cluster::pool::NodePool;
+use tumen_model::cluster::replication::Replicated;
 use tumen_model::job::JobSubmission;
+use tumen_model::job::child_job::Dispatched;
+use tumen_model::job::scaling::ScalingNote;
+use tumen_model::job::validation_error;
 use tumen_model::level::{DecodeError, EncodeError, UnitSince, VariantSince};
 use tumen_model::namespace::NamespaceWrite;
-use tumen_model::node::{Drain, DrainStatus, NodeEvent};
 use tumen_model::operation::*;
-use tumen_model::plan::{DeploymentUpdate, PlanResult};
-use tumen_model::pool::NodePool;
-use tumen_model::replication::Replicated;
-use tumen_model::scaling::ScalingNote;
-use tumen_model::validation_error;
-use tumen_model::view::SchedulerConfig;
+use tumen_model::scheduling::deployment::Deployment;
+use tumen_model::scheduling::plan::{DeploymentUpdate, PlanResult};
+use tumen_model::scheduling::view::SchedulerConfig;
 use tumen_model::{
     AllocId, AllocUpdate, DeploymentId, DesiredTransition, EvalId, Evaluation, Index, Job, JobId,
     JobKey, Level, Node, NodeId, NodeStatus, RequestId, Timestamp, VariableMeta,

@@ -17,13 +17,13 @@ use super::tables::job::JobRow;
 use super::tables::request::CompletedRequest;
 use super::tables::restore_upload::RestoreUpload;
 use super::tables::variable::StoredVariable;
-use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::cluster::autopilot::AutopilotConfig;
+use tumen_model::cluster::pool::NodePool;
+use tumen_model::cluster::root_key::RootKeyMeta;
 use tumen_model::level::Since;
 use tumen_model::namespace::NamespaceSpec;
-use tumen_model::pool::NodePool;
 use tumen_model::quota::Quota;
-use tumen_model::root_key::RootKeyMeta;
-use tumen_model::view::SchedulerConfig;
+use tumen_model::scheduling::view::SchedulerConfig;
 use tumen_model::{
     Deployment, Evaluation, Index, Job, JobKey, Level, Node, ServiceRegistration, Timestamp,
 };

@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use parking_lot::Mutex;
 
 use super::{Applied, Change, Key, Snapshot, Table};
-use tumen_model::access::Secret;
 use tumen_model::acl::AclToken;
+use tumen_model::acl::access::Secret;
 use tumen_model::event::{Event, EventObject};
 use tumen_model::{ClusterView, Index, ServiceRegistration};
 

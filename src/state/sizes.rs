@@ -60,7 +60,7 @@ mod tests {
 
     use super::*;
     use crate::State;
-    use tumen_model::task::{TaskEvent, TaskPhase, TaskState};
+    use tumen_model::scheduling::task::{TaskEvent, TaskPhase, TaskState};
     use tumen_model::testing::{alloc, job, node, uuid};
     use tumen_model::{AllocClientStatus, EvalId, Job, SmallMap, Timestamp};
 

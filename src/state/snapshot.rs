@@ -13,14 +13,14 @@ use super::tables::acl::AclTables;
 use super::tables::job::JobRow;
 use super::tables::variable::StoredVariable;
 use super::tables::{QUOTA_CLASS, Tables, quota_class};
-use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::cluster::autopilot::AutopilotConfig;
+use tumen_model::cluster::pool::NodePool;
+use tumen_model::cluster::root_key::RootKeyMeta;
 use tumen_model::job::JobSubmission;
 use tumen_model::namespace::NamespaceSpec;
-use tumen_model::pool::NodePool;
 use tumen_model::quota::{Quota, QuotaAmounts, QuotaUsage};
-use tumen_model::root_key::RootKeyMeta;
-use tumen_model::view::EvalReader;
-use tumen_model::view::SchedulerConfig;
+use tumen_model::scheduling::view::EvalReader;
+use tumen_model::scheduling::view::SchedulerConfig;
 use tumen_model::volume::VolumeClaim;
 use tumen_model::{
     AllocId, Allocation, ChildCounts, ClusterView, Deployment, DeploymentId, EvalId, Evaluation,

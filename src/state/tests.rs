@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use super::*;
 use tumen_model::operation::*;
-use tumen_model::plan::{DeploymentUpdate, PlannedStop};
+use tumen_model::scheduling::plan::{DeploymentUpdate, PlannedStop};
 use tumen_model::testing::{alloc, deployment, eval, job, node, uuid};
 use tumen_model::{
     AllocClientStatus, AllocId, AllocUpdate, Allocation, ClusterView, DeploymentId,
@@ -713,7 +713,7 @@ fn an_older_plan_does_not_mark_a_complete_allocation_as_lost() {
 /// never ended for the servers.
 #[test]
 fn an_outdated_update_changes_nothing() {
-    use tumen_model::task::{TaskEvent, TaskState};
+    use tumen_model::scheduling::task::{TaskEvent, TaskState};
 
     let mut state = State::new();
     let (job, machine) = (Arc::new(job("web", 1)), node(1));

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use tumen_model::root_key::RootKeyMeta;
+use tumen_model::cluster::root_key::RootKeyMeta;
 use tumen_model::variable::{SealedItems, VariableLock};
 use tumen_model::{Index, Namespace};
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use tumen_model::AllocId;
-use tumen_model::connect::{MeshService, ProxyIdentity};
+use tumen_model::job::connect::{MeshService, ProxyIdentity};
 use tumen_model::time::Timestamp;
 
 /// Something that a template reads.

@@ -9,7 +9,7 @@ use hyper::{Method, Request};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use tumen_env::http1;
+use tumen_env::net::http1;
 
 /// Timeout of a response, in addition to the wait of a blocking query.
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -31,7 +31,7 @@ use super::program;
 use super::registry::{NodeRecord, Record, Role};
 use tumen_drivers::docker::commands;
 use tumen_env::TaskSet;
-use tumen_env::archive::dir_header;
+use tumen_env::files::archive::dir_header;
 
 const IMAGE: (&str, &str) = ("local/tumen-node", "1");
 /// Label with the directory of the testnet or node.

@@ -256,7 +256,7 @@ impl FaultSet {
 pub fn format_clock_offset(nanos: i64) -> String {
     let sign = if nanos < 0 { '-' } else { '+' };
     let length = std::time::Duration::from_nanos(nanos.unsigned_abs());
-    format!("{sign}{}", tumen_model::duration::format(length))
+    format!("{sign}{}", tumen_model::text::duration::format(length))
 }
 
 /// A disk's state in the syntax of the command.

@@ -11,10 +11,10 @@ use url::form_urlencoded::{byte_serialize, parse};
 
 use super::Ui;
 use tumen_dto::page::{Page, PageRequest};
-use tumen_model::acl::{AclObjects, AclRead, AclWrite};
-use tumen_model::sign_in::{
+use tumen_model::acl::sign_in::{
     AuthKind, OidcAnswer, OidcRequest, SecretText, SignInObjects, SignInRead, SignInWrite,
 };
+use tumen_model::acl::{AclObjects, AclRead, AclWrite};
 use tumen_model::{Caller, RequestId};
 use tumen_rpc::{ApiError, Body, Call, CallResponse, Op, Query, Read};
 

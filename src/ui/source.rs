@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use tumen_dto::explain;
 use tumen_env::timeout;
-use tumen_model::why::{Subject, Verdict, Why};
+use tumen_model::scheduling::why::{Subject, Verdict, Why};
 use tumen_model::{Access, Allocation, Index, Members, Node, NodeStatus, Timestamp};
 use tumen_rpc::{ApiError, Body, NodeRequest, NodeResponse, Query, QueryResponse, Read};
 

@@ -7,10 +7,10 @@ use crate::draft::{
     ListenerDraft, LogsDraft, Nanos, NetworkDraft, PortDraft, ProxyDraft, ResourcesDraft,
     ServiceDraft, SidecarServiceDraft, SidecarTaskDraft, TaskDraft, UpstreamDraft,
 };
-use tumen_model::address::join_host_port;
-use tumen_model::connect::{GATEWAY_KIND, PROXY_DRIVER, PROXY_KIND, proxy_service};
-use tumen_model::reference::variable_name;
-use tumen_model::value::ConfigValue;
+use tumen_model::job::connect::{GATEWAY_KIND, PROXY_DRIVER, PROXY_KIND, proxy_service};
+use tumen_model::job::reference::variable_name;
+use tumen_model::job::value::ConfigValue;
+use tumen_model::text::address::join_host_port;
 
 /// The resources of a proxy for which the job asks for none, as in Nomad.
 const CPU_MHZ: i64 = 250;

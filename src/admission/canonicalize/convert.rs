@@ -7,14 +7,14 @@ use crate::draft::{
     AffinityDraft, ConstraintDraft, DisconnectDraft, GroupDraft, JobDraft, LogsDraft, MigrateDraft,
     Nanos, RescheduleDraft, RestartDraft, SpreadDraft, TaskDraft, UiDraft, UpdateDraft,
 };
-use tumen_model::action::Action;
-use tumen_model::constraint::{Affinity, Constraint, Operand, Spread, SpreadTarget};
+use tumen_model::job::action::Action;
+use tumen_model::job::constraint::{Affinity, Constraint, Operand, Spread, SpreadTarget};
+use tumen_model::job::value::ConfigValue;
 use tumen_model::job::{
     DelayFunction, Disconnect, DiskData, HealthCheck, JobSpec, JobType, JobUi, Lifecycle,
     LifecycleHook, LogConfig, MigrateStrategy, ReconcileChoice, ReschedulePolicy, RestartMode,
     RestartPolicy, Task, TaskGroup, UpdateStrategy,
 };
-use tumen_model::value::ConfigValue;
 
 mod artifact;
 mod identity;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use tumen_model::connect;
-use tumen_model::constraint::{Constraint, Operand};
+use tumen_model::cluster::node::NFTABLES_ATTRIBUTE;
+use tumen_model::job::connect;
+use tumen_model::job::constraint::{Constraint, Operand};
+use tumen_model::job::template::ChangeMode;
+use tumen_model::job::vault::DEFAULT_CLUSTER;
 use tumen_model::job::{JobSpec, TaskGroup};
-use tumen_model::node::NFTABLES_ATTRIBUTE;
-use tumen_model::template::ChangeMode;
-use tumen_model::vault::DEFAULT_CLUSTER;
 
 /// Adds the implied constraints to each group, unless it has them: a job that was read back from
 /// the API does. `vault`: whether the agents use Vault.

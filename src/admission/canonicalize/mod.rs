@@ -17,7 +17,7 @@ mod unsupported;
 use super::draft::JobDraft;
 use super::validate::validate;
 use tumen_model::job::JobSpec;
-use tumen_model::validation_error::ValidationError;
+use tumen_model::job::validation_error::ValidationError;
 
 /// Defaults that depend on the server.
 #[derive(Clone, Debug, PartialEq, Eq)]

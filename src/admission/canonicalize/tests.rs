@@ -7,11 +7,13 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::*;
+use tumen_model::JobType;
 use tumen_model::job::LifecycleHook;
-use tumen_model::resources::NetworkMode;
+use tumen_model::job::connect;
+use tumen_model::job::validation_error;
+use tumen_model::job::value::plain_json;
+use tumen_model::scheduling::resources::NetworkMode;
 use tumen_model::service::CheckKind;
-use tumen_model::value::plain_json;
-use tumen_model::{JobType, connect, validation_error};
 
 fn fixture(name: &str) -> Value {
     let folder = tumen_test_support::root().join("tests/fixtures/parse");

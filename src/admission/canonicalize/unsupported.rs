@@ -8,7 +8,7 @@ use crate::draft::{
     CheckDraft, ConnectDraft, GatewayDraft, GroupDraft, JobDraft, NetworkDraft, ServiceDraft,
     TaskDraft,
 };
-use tumen_model::connect::PROXY_DRIVER;
+use tumen_model::job::connect::PROXY_DRIVER;
 
 /// Whether the text is set and not empty.
 fn has(text: &Option<String>) -> bool {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use tumen_model::resources::NetworkMode;
+use tumen_model::scheduling::resources::NetworkMode;
 mod connect;
 mod policy;
 mod service;
@@ -19,8 +19,8 @@ pub use policy::*;
 pub use service::*;
 pub use task::*;
 
-use tumen_model::duration;
-use tumen_model::value::{ConfigValue, plain_json};
+use tumen_model::job::value::{ConfigValue, plain_json};
+use tumen_model::text::duration;
 
 /// A job.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -11,9 +11,9 @@ mod template;
 
 use std::collections::BTreeMap;
 
+use tumen_model::cluster::pool;
+use tumen_model::job::validation_error::{ValidationError, format_errors, multierror};
 use tumen_model::job::{JobSpec, LifecycleHook, Task, TaskGroup};
-use tumen_model::pool;
-use tumen_model::validation_error::{ValidationError, format_errors, multierror};
 
 /// The highest sum of the counts of a job's groups.
 const JOB_COUNT_MAX: u64 = 50_000;

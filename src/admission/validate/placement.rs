@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use tumen_model::constraint::{Affinity, Constraint, Operand, Spread};
-use tumen_model::validation_error::multierror;
-use tumen_model::{go_regex, version};
+use tumen_model::job::constraint::{Affinity, Constraint, Operand, Spread};
+use tumen_model::job::validation_error::multierror;
+use tumen_model::text::go_regex;
+use tumen_model::text::version;
 
 /// The errors in the placement rules of one job, group or task.
 pub(super) fn rules(

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use tumen_model::duration;
 use tumen_model::job::{
     DelayFunction, Disconnect, MigrateStrategy, ReschedulePolicy, RestartMode, RestartPolicy,
     TaskGroup, UpdateStrategy,
 };
+use tumen_model::text::duration;
 
 const RESTART_INTERVAL_MIN: Duration = Duration::from_secs(5);
 const RESCHEDULE_INTERVAL_MIN: Duration = Duration::from_secs(15);

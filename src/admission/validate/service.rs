@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tumen_model::duration;
+use tumen_model::job::validation_error::multierror;
 use tumen_model::job::{Task, TaskGroup};
-use tumen_model::resources::Network;
+use tumen_model::scheduling::resources::Network;
 use tumen_model::service::{AddressMode, Check, CheckKind, Service};
-use tumen_model::validation_error::multierror;
+use tumen_model::text::duration;
 
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const NAME_MAX: usize = 63;

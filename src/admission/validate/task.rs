@@ -1,12 +1,12 @@
 //! Validates tasks: names, driver options, resources, logs.
 
 use super::{placement, policy, service, template};
-use tumen_model::constraint::Operand;
-use tumen_model::cores::NumaAffinity;
-use tumen_model::driver_config::DriverConfig;
+use tumen_model::cluster::cores::NumaAffinity;
+use tumen_model::job::constraint::Operand;
+use tumen_model::job::driver_config::DriverConfig;
+use tumen_model::job::validation_error::multierror;
 use tumen_model::job::{Task, TaskGroup};
-use tumen_model::resources::Resources;
-use tumen_model::validation_error::multierror;
+use tumen_model::scheduling::resources::Resources;
 
 const CPU_MHZ_MIN: u32 = 1;
 const MEMORY_MB_MIN: u32 = 10;

@@ -3,8 +3,8 @@
 use std::path::{Component, Path};
 
 use tumen_model::job::Task;
-use tumen_model::template::{ChangeMode, Template};
-use tumen_model::validation_error::multierror;
+use tumen_model::job::template::{ChangeMode, Template};
+use tumen_model::job::validation_error::multierror;
 
 /// The errors of the templates of one task.
 pub(super) fn rules(task: &Task) -> Vec<String> {

@@ -12,7 +12,7 @@ use tumen_federation as federation;
 use tumen_federation::Federation;
 use tumen_gossip::Gossip;
 use tumen_model::MemberRecord;
-use tumen_model::node::GossipTransport;
+use tumen_model::cluster::node::GossipTransport;
 use tumen_rpc::ServerList;
 
 /// The discovery of other agents, and what it provides to other subsystems.

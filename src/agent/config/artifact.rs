@@ -1,7 +1,7 @@
 //! Reads how the client downloads artifacts.
 
 use super::values::ConfigReader;
-use tumen_client::artifact::{ArtifactOptions, ExtraPath, Limits};
+use tumen_client::task::artifact::{ArtifactOptions, ExtraPath, Limits};
 
 const BLOCK: &str = "client.artifact";
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::values::ConfigReader;
 use tumen_drivers::docker::{self, DockerOptions};
-use tumen_model::driver_config::LoggingConfig;
+use tumen_model::job::driver_config::LoggingConfig;
 
 /// The settings of the plugin block that `client.options` may set under an older name.
 const OLD_NAMES: [(&str, &str); 10] = [

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use super::values::ConfigReader;
 use super::{HostInfo, template};
 use tumen_model::ConfigValue;
-use tumen_model::address::in_network;
-use tumen_model::host_network::HostNetwork;
+use tumen_model::cluster::host_network::HostNetwork;
+use tumen_model::text::address::in_network;
 
 const BLOCK: &str = "client.host_network";
 

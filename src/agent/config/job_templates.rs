@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::values::ConfigReader;
 use tumen_client::TemplateConfig;
-use tumen_model::template::TemplateWait;
+use tumen_model::job::template::TemplateWait;
 
 const DENYLIST: &str = "client.template.function_denylist";
 const BLACKLIST: &str = "client.template.function_blacklist";

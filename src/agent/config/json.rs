@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::settings::{Place, Settings, join};
 use tumen_model::ConfigValue;
-use tumen_model::value::plain_json;
+use tumen_model::job::value::plain_json;
 
 /// Reads the text of a file.
 pub(super) fn read(path: &Path, text: &str, settings: &mut Settings) -> Result<(), String> {

@@ -2,7 +2,7 @@
 
 use super::values::ConfigReader;
 use tumen_drivers::network::NetworkOptions;
-use tumen_model::address::IpRange;
+use tumen_model::text::address::IpRange;
 
 /// Where the releases of the plugins, Debian and Fedora put them.
 const CNI_PATH: &str = "/opt/cni/bin:/usr/lib/cni:/usr/libexec/cni";

@@ -2,7 +2,7 @@
 
 use super::values::ConfigReader;
 use tumen_drivers::docker::{self, DockerOptions};
-use tumen_model::driver_config::LoggingConfig;
+use tumen_model::job::driver_config::LoggingConfig;
 
 impl ConfigReader<'_> {
     pub(super) fn podman(&mut self) -> DockerOptions {

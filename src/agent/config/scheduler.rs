@@ -1,7 +1,7 @@
 //! Reads the scheduler's configuration of a new cluster.
 
 use super::values::ConfigReader;
-use tumen_model::view::{Algorithm, Preemption, SchedulerConfig};
+use tumen_model::scheduling::view::{Algorithm, Preemption, SchedulerConfig};
 
 const BLOCK: &str = "server.default_scheduler_config";
 

@@ -12,9 +12,9 @@ use super::{ClientConfig, Config, HostInfo, JoinConfig, Ports, ServerConfig, tem
 use tumen_consensus::SLOWDOWN_MAX;
 use tumen_gossip::Key;
 use tumen_http::Limits;
-use tumen_model::address::IpRange;
-use tumen_model::autopilot::AutopilotConfig;
-use tumen_model::node::{DrainLimit, DrainSpec};
+use tumen_model::cluster::autopilot::AutopilotConfig;
+use tumen_model::cluster::node::{DrainLimit, DrainSpec};
+use tumen_model::text::address::IpRange;
 use tumen_model::volume::HostVolume;
 use tumen_model::{ConfigValue, Jwt};
 use tumen_server::GracePeriods;
@@ -420,7 +420,7 @@ impl ConfigReader<'_> {
     }
 
     fn node_pool(&mut self) -> String {
-        use tumen_model::pool;
+        use tumen_model::cluster::pool;
         let key = "client.node_pool";
         let name = self.text(key).unwrap_or_else(|| "default".to_string());
         if !pool::is_name(&name) || name == pool::ALL {

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use regex::Regex;
 
 use super::HostInfo;
-use tumen_model::address::in_network;
+use tumen_model::text::address::in_network;
 
 /// The names of interfaces that exist for containers and virtual machines on this host only.
 const VIRTUAL: [&str; 10] = [

@@ -530,7 +530,10 @@ fn the_log_and_the_scheduler_are_configured() {
     let scheduler = config.server.unwrap().scheduler;
     assert!(scheduler.memory_oversubscription);
     assert!(scheduler.preemption.batch && scheduler.preemption.system);
-    assert_eq!(scheduler.algorithm, tumen_model::view::Algorithm::Spread);
+    assert_eq!(
+        scheduler.algorithm,
+        tumen_model::scheduling::view::Algorithm::Spread
+    );
 }
 
 #[test]

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use super::settings::Settings;
 use super::{HostInfo, template};
-use tumen_model::cores::{self, CoreSet};
-use tumen_model::{ConfigValue, duration};
+use tumen_model::ConfigValue;
+use tumen_model::cluster::cores::{self, CoreSet};
+use tumen_model::text::duration;
 
 /// Durations that can also be set under Nomad's name.
 const OTHER_NAMES: [(&str, &str); 1] = [("server.agent_restart_grace", "server.heartbeat_grace")];

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::values::ConfigReader;
 use tumen_client::VaultConfig;
-use tumen_model::claims::{self, ExtraClaims};
-use tumen_model::identity::Identity;
-use tumen_model::vault::{AUDIENCE, DEFAULT_CLUSTER};
+use tumen_model::acl::claims::{self, ExtraClaims};
+use tumen_model::acl::identity::Identity;
+use tumen_model::job::vault::{AUDIENCE, DEFAULT_CLUSTER};
 
 /// How long an identity is valid with which a task logs in.
 const IDENTITY_TTL: Duration = Duration::from_secs(3600);

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::failed;
-use tumen_env::pprof::Profile;
 use tumen_env::real::{ThreadInfo, threads};
-use tumen_env::task_list::{self, CpuRecording, CpuTimes};
+use tumen_env::telemetry::pprof::Profile;
+use tumen_env::telemetry::task_list::{self, CpuRecording, CpuTimes};
 use tumen_env::{Env, blocking};
 use tumen_rpc::NodeError;
 

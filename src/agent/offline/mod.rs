@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use tumen_consensus as consensus;
 use tumen_env::Env;
-use tumen_env::archive::{Archive, ArchiveError, Meta};
+use tumen_env::files::archive::{Archive, ArchiveError, Meta};
 use tumen_state::{RestoreError, State};
 
 pub use data_dir::{ReadError, client_state, find_raft_dir, raft_info, raft_log, raft_state};

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use tumen_env::Env;
-use tumen_env::alloc_fs::{FsError, NewFile, RootedPath};
+use tumen_env::files::alloc_fs::{FsError, NewFile, RootedPath};
 use tumen_env::tls::{Authority, Certificate, FileError, Identity, PemFile};
-use tumen_model::trust;
+use tumen_model::cluster::trust;
 use tumen_rpc::Membership;
 
 /// The directory `tls`. Only the agent's user can read it.

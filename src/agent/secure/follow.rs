@@ -9,9 +9,9 @@ use super::renew::Renewal;
 use crate::keys::AgentKeys;
 use tumen_env::Env;
 use tumen_gossip::{Key, PlainGossip};
+use tumen_model::cluster::member_name::RemovedAgents;
+use tumen_model::cluster::trust::Trust;
 use tumen_model::error_chain;
-use tumen_model::member_name::RemovedAgents;
-use tumen_model::trust::Trust;
 use tumen_rpc::{Body, Query, Read, RpcTls};
 
 /// How long a request waits for a change.

@@ -17,11 +17,12 @@ use crate::keys::AgentKeys;
 use tumen_env::Env;
 use tumen_env::tls::Lifetime;
 use tumen_gossip::Key;
-use tumen_model::join_token::{self, StoredToken};
-use tumen_model::member_name::{MemberName, RemovedAgents};
+use tumen_model::Timestamp;
+use tumen_model::cluster::join_token::{self, StoredToken};
+use tumen_model::cluster::member_name::{MemberName, RemovedAgents};
+use tumen_model::cluster::trust::{AUTHORITIES, CERTIFICATES, GOSSIP_KEYS, Trust};
+use tumen_model::error_chain;
 use tumen_model::operation::VariableWrite;
-use tumen_model::trust::{AUTHORITIES, CERTIFICATES, GOSSIP_KEYS, Trust};
-use tumen_model::{Timestamp, error_chain};
 use tumen_rpc::{
     Api, ApiError, JoinApi, JoinCaller, JoinRequest, JoinResponse, Membership, PeerRole,
 };

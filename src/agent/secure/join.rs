@@ -8,8 +8,9 @@ use super::files::Files;
 use crate::config::Config;
 use tumen_env::Env;
 use tumen_env::tls;
-use tumen_model::member_name::MemberName;
-use tumen_model::{JoinToken, error_chain};
+use tumen_model::JoinToken;
+use tumen_model::cluster::member_name::MemberName;
+use tumen_model::error_chain;
 use tumen_rpc::{JoinRequest, JoinResponse, PeerRole, request_join};
 
 /// How long the servers are asked before the agent gives up.

@@ -19,9 +19,10 @@ use tumen_consensus::Leadership;
 use tumen_env::Env;
 use tumen_env::tls::Lifetime;
 use tumen_gossip::{Key, PlainGossip};
-use tumen_model::member_name::REMOVED;
-use tumen_model::trust::{self, AUTHORITIES, CERTIFICATES, GOSSIP_KEYS, ORDERS, Order};
-use tumen_model::{Timestamp, error_chain};
+use tumen_model::Timestamp;
+use tumen_model::cluster::member_name::REMOVED;
+use tumen_model::cluster::trust::{self, AUTHORITIES, CERTIFICATES, GOSSIP_KEYS, ORDERS, Order};
+use tumen_model::error_chain;
 
 /// How often the leader looks for something to do.
 const INTERVAL: Duration = Duration::from_secs(1);

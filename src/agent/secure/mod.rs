@@ -26,11 +26,11 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
 use tumen_env::Env;
-use tumen_env::alloc_fs::FsError;
-use tumen_env::atomic_file::AtomicFileError;
+use tumen_env::files::alloc_fs::FsError;
+use tumen_env::files::atomic_file::AtomicFileError;
 use tumen_env::tls::{self, Certificate, FileError, Lifetime, PemFile, Subject, SubjectPart};
 use tumen_gossip::Key;
-use tumen_model::member_name::MemberName;
+use tumen_model::cluster::member_name::MemberName;
 use tumen_rpc::{Membership, PeerRole};
 
 use super::config::{Addrs, Config};

@@ -19,8 +19,8 @@ use tumen_consensus::Leadership;
 use tumen_env::Env;
 use tumen_env::tls;
 use tumen_gossip::Key;
+use tumen_model::cluster::member_name::MemberName;
 use tumen_model::error_chain;
-use tumen_model::member_name::MemberName;
 use tumen_rpc::{Api, JoinRequest, JoinResponse, Membership, PeerRole, ServerList, request_join};
 
 /// How often the clock is compared with a certificate during its life: the machine may have slept, and an

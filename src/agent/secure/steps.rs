@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use tumen_model::member_name::{MemberName, REMOVED, RemovedAgents, WITHOUT_CERTIFICATE};
-use tumen_model::trust::{AUTHORITIES, CERTIFICATES, Order};
+use tumen_model::cluster::member_name::{MemberName, REMOVED, RemovedAgents, WITHOUT_CERTIFICATE};
+use tumen_model::cluster::trust::{AUTHORITIES, CERTIFICATES, Order};
 use tumen_model::{Timestamp, VariableMeta};
 
 /// How long agents have to take over a change before the next step.
@@ -134,7 +134,7 @@ fn is_needed(authorities: &[VariableMeta], stored: &Stored) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tumen_model::trust::{GOSSIP_KEYS, ORDERS};
+    use tumen_model::cluster::trust::{GOSSIP_KEYS, ORDERS};
 
     /// Variables with their indexes, which are also their times in seconds.
     struct Cluster {

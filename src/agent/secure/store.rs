@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tumen_env::Env;
+use tumen_model::cluster::trust::Trust;
 use tumen_model::operation::{VariableWrite, WriteVariable};
-use tumen_model::trust::Trust;
 use tumen_model::variable::Items;
 use tumen_model::{Caller, Index, Namespace, RequestId, Variable, VariableMeta};
 use tumen_rpc::{Api, ApiError, Body, Call, CallResponse, Op, Query, Read};

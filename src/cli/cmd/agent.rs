@@ -4,7 +4,7 @@ use crate::context::Ctx;
 use crate::error::CommandResult;
 use tumen_agent::command;
 pub use tumen_agent::config::flags::AgentArgs;
-use tumen_model::identity::INTRO_TOKEN;
+use tumen_model::acl::identity::INTRO_TOKEN;
 
 /// The environment variable with the token to join a secure cluster.
 const JOIN_TOKEN: &str = "TUMEN_JOIN_TOKEN";

@@ -9,7 +9,7 @@ use crate::http_client::Client;
 use crate::json::FormatFlags;
 use crate::output::table;
 use tumen_dto::agent::{AgentMember, AgentMembers, AgentSelf, JoinResponse};
-use tumen_model::address::join_host_port;
+use tumen_model::text::address::join_host_port;
 
 commands! {
     /// `server …`

@@ -8,7 +8,7 @@ use crate::http_client::{Client, PageFlags, escape};
 use crate::json::FormatFlags;
 use crate::output::{Pairs, table};
 use tumen_dto::service::{ServiceNamespaceStub, ServiceRegistration};
-use tumen_model::address::join_host_port;
+use tumen_model::text::address::join_host_port;
 
 const LISTING: &str = "Error listing service registrations";
 

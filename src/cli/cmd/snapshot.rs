@@ -15,8 +15,8 @@ use crate::output::{Pairs, table, warning};
 use crate::{format, json};
 use tumen_agent::offline;
 use tumen_dto::variable::RootKeyMeta;
-use tumen_env::archive::{Archive, digest};
-use tumen_model::filter::Filter;
+use tumen_env::files::archive::{Archive, digest};
+use tumen_model::text::filter::Filter;
 
 /// The timeout for saving or restoring.
 const TIMEOUT: Duration = Duration::from_secs(900);

@@ -11,7 +11,9 @@ use crate::json::FormatFlags;
 use crate::lookup;
 use crate::output::table;
 use tumen_dto::node::NodeListStub;
-use tumen_model::why::{AllocWhy, GroupWhy, NearMiss, Placement, TaskWhy, Verdict, Why, WhyKind};
+use tumen_model::scheduling::why::{
+    AllocWhy, GroupWhy, NearMiss, Placement, TaskWhy, Verdict, Why, WhyKind,
+};
 
 /// Explain why a job, allocation, evaluation or node is in its state
 ///

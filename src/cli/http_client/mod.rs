@@ -32,8 +32,9 @@ use tokio::time::timeout;
 use super::api_config::{ApiConfig, Endpoint};
 use super::context::Out;
 use tumen_dto::AUTHORITY_HEADER;
-use tumen_env::{Conn, http1};
-use tumen_model::address::join_host_port;
+use tumen_env::Conn;
+use tumen_env::net::http1;
+use tumen_model::text::address::join_host_port;
 
 /// The longest path of a Unix socket, in bytes.
 const SOCKET_PATH_MAX: usize = 107;

@@ -13,7 +13,7 @@ use crate::output::section;
 use crate::show;
 use tumen_dto::alloc::AllocListStub;
 use tumen_dto::deployment::Deployment;
-use tumen_model::why::Why;
+use tumen_model::scheduling::why::Why;
 
 /// The interval between frames of the spinner.
 const TICK: Duration = Duration::from_millis(100);

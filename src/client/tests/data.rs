@@ -2,7 +2,7 @@
 
 use super::*;
 use tumen_env::AllocFs;
-use tumen_env::alloc_fs::RootedPath;
+use tumen_env::files::alloc_fs::RootedPath;
 use tumen_model::job::DiskData;
 
 fn with_data(n: u128, previous: Option<AllocId>) -> Allocation {

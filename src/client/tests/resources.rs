@@ -2,7 +2,7 @@
 
 use super::*;
 use tumen_drivers::TaskResources;
-use tumen_model::resources::AllocatedTask;
+use tumen_model::scheduling::resources::AllocatedTask;
 
 /// Without memory oversubscription the scheduler grants less than the job asks for.
 #[test]

@@ -2,7 +2,7 @@
 
 use super::*;
 use tumen_env::AllocFs;
-use tumen_env::alloc_fs::RootedPath;
+use tumen_env::files::alloc_fs::RootedPath;
 use tumen_model::TaskEvent;
 use tumen_model::variable::Items;
 

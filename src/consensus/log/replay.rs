@@ -29,10 +29,8 @@ use super::{
     segment::{Segment, path_of, remove_temp_file, seq_of},
     state::{Location, LogState, SegmentReader},
 };
-use tumen_env::{
-    DiskFile,
-    disk::{Disk, Open},
-};
+use tumen_env::DiskFile;
+use tumen_env::files::disk::{Disk, Open};
 
 /// A replayed log.
 pub(super) struct ReplayedLog {

@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 
 use super::format::{HEADER_BYTES, Header, RECORD_HEADER_BYTES};
-use tumen_env::disk::{Disk, DiskFile, Open};
+use tumen_env::files::disk::{Disk, DiskFile, Open};
 
 /// Written in chunks of this size.
 const ZEROS: &[u8] = &[0; 1 << 20];

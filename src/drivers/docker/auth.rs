@@ -15,7 +15,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::options::DockerOptions;
 use tumen_env::{Clock, timeout};
-use tumen_model::driver_config::DockerAuth;
+use tumen_model::job::driver_config::DockerAuth;
 
 /// Docker Hub's name in `config.json` and for helpers.
 const HUB: &str = "https://index.docker.io/v1/";

@@ -20,7 +20,8 @@ use serde::de::DeserializeOwned;
 use tokio::net::{TcpStream, UnixStream};
 
 use super::options::EngineKind;
-use tumen_env::{TaskSet, http1};
+use tumen_env::TaskSet;
+use tumen_env::net::http1;
 use tumen_model::error_chain;
 
 /// The default socket of the engine.

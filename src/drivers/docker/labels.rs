@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use crate::{NodeFacts, TaskSpec};
-use tumen_model::driver_config::DockerConfig;
+use tumen_model::job::driver_config::DockerConfig;
 
 /// The node that started the container. A node removes only containers with its own id.
 pub(super) const NODE: &str = "tumen.node_id";

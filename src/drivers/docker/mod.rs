@@ -66,7 +66,7 @@ pub use options::{DockerOptions, EngineKind};
 use pull::Puller;
 use tumen_env::{Clock, TaskSet, timeout};
 use tumen_model::AllocId;
-use tumen_model::cores::CoreSet;
+use tumen_model::cluster::cores::CoreSet;
 use tumen_rpc::Gateway;
 use tumen_rpc::node::{ExecStream, TaskStats};
 

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::DEFAULT_CAPABILITIES;
-use tumen_model::address::IpRange;
-use tumen_model::driver_config::LoggingConfig;
+use tumen_model::job::driver_config::LoggingConfig;
+use tumen_model::text::address::IpRange;
 
 /// The socket of podman's service.
 const PODMAN_SOCKET: &str = "/run/podman/podman.sock";

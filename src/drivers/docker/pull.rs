@@ -20,7 +20,7 @@ use super::images::Images;
 use super::options::DockerOptions;
 use crate::{EventSink, StartError};
 use tumen_env::{Clock, timeout};
-use tumen_model::driver_config::DockerConfig;
+use tumen_model::job::driver_config::DockerConfig;
 
 /// How long the engine may take to unpack a layer.
 const UNPACK_MAX: Duration = Duration::from_secs(3600);

@@ -12,7 +12,7 @@ use super::engine::EngineError;
 use super::inspect::Inspect;
 use super::{Inner, labels};
 use crate::{DriverState, EventSink, StartError, TaskHandle, TaskSpec};
-use tumen_model::driver_config::{DockerConfig, DriverConfig};
+use tumen_model::job::driver_config::{DockerConfig, DriverConfig};
 
 /// How many times a request that fails for a temporary reason is sent.
 const ATTEMPTS_MAX: u32 = 5;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::pinning::{inherit_cpuset, keep_off};
 use crate::TaskResources;
 use tumen_env::real::{MountEntry, own_mounts};
-use tumen_model::cores::{self, CoreSet};
+use tumen_model::cluster::cores::{self, CoreSet};
 
 /// The controllers of version 1 in which tasks get a group. The last one has no limits; systemd
 /// finds the processes of a service by it.

@@ -17,11 +17,11 @@ use super::users::{self, User};
 use super::{ExecDriver, Kind, NamespaceMode, PROGRAM, TaskContext};
 use crate::{LogTarget, StartError, TaskDirs, TaskSpec};
 use tumen_env::real::original_file_limit;
-use tumen_model::connect::PROXY_COMMAND;
-use tumen_model::cores::CoreSet;
-use tumen_model::driver_config::{DriverConfig, ExecConfig, RawExecConfig};
-use tumen_model::identity::INTRO_TOKEN;
-use tumen_model::resources::Dns;
+use tumen_model::acl::identity::INTRO_TOKEN;
+use tumen_model::cluster::cores::CoreSet;
+use tumen_model::job::connect::PROXY_COMMAND;
+use tumen_model::job::driver_config::{DriverConfig, ExecConfig, RawExecConfig};
+use tumen_model::scheduling::resources::Dns;
 use tumen_model::volume::Propagation;
 
 /// The user of isolated tasks without another one.

@@ -47,8 +47,8 @@ use orphans::read_supervised;
 use stats::Sample;
 use supervisor::{EXIT_FILE, ExitRecord};
 use tumen_env::{Clock, TaskSet, timeout};
-use tumen_model::connect::PROXY_DRIVER;
-use tumen_model::cores::CoreSet;
+use tumen_model::cluster::cores::CoreSet;
+use tumen_model::job::connect::PROXY_DRIVER;
 use tumen_rpc::node::{ExecStream, TaskStats};
 
 pub use helper::helper_main;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use super::cgroup::Hierarchies;
-use tumen_model::cores::{self, CoreSet};
+use tumen_model::cluster::cores::{self, CoreSet};
 
 /// The file with the cores of a cgroup.
 const CPUS: &str = "cpuset.cpus";

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::{Output, file_index, file_name};
-use tumen_env::alloc_fs::{FsError, RootedPath};
+use tumen_env::files::alloc_fs::{FsError, RootedPath};
 use tumen_env::{AllocFs, Clock};
 use tumen_rpc::node::{FrameStream, NodeError, StreamFrame, StreamOrigin};
 

@@ -13,8 +13,8 @@ use super::program::{Programs, Route};
 use super::{NetworkOptions, resolver, rules};
 use crate::{NetworkSpec, SharedNetwork, TaskPort};
 use tumen_env::blocking;
-use tumen_model::address::IpRange;
-use tumen_model::resources::{Dns, NetworkStatus};
+use tumen_model::scheduling::resources::{Dns, NetworkStatus};
+use tumen_model::text::address::IpRange;
 use tumen_model::{AllocId, NodeId};
 use tumen_rpc::Gateway;
 

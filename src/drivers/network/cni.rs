@@ -14,7 +14,7 @@ use tokio::process::Command;
 use super::NetworkOptions;
 use super::program::{Programs, find};
 use crate::{SharedNetwork, TaskPort};
-use tumen_model::resources::{CniRequest, Dns, NetworkStatus};
+use tumen_model::scheduling::resources::{CniRequest, Dns, NetworkStatus};
 use tumen_model::text::decode_text;
 use tumen_model::{AllocId, Allocation};
 

@@ -22,7 +22,7 @@ use super::program::Programs;
 use super::{NetworkOptions, namespace, resolver, transparent};
 use crate::{NetworkSpec, NodeFacts, SharedNetwork};
 use tumen_env::Clock;
-use tumen_model::node::{CNI_ATTRIBUTE, NFTABLES_ATTRIBUTE};
+use tumen_model::cluster::node::{CNI_ATTRIBUTE, NFTABLES_ATTRIBUTE};
 use tumen_model::{AllocId, Allocation};
 use tumen_rpc::Gateway;
 

@@ -23,8 +23,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::{Driver, Drivers, NetworkSpec, SharedNetwork, StartError};
-use tumen_model::address::IpRange;
 use tumen_model::job::NETWORK_DRIVER;
+use tumen_model::text::address::IpRange;
 use tumen_model::{AllocId, Allocation, Node};
 
 pub use host::HostNetworks;

@@ -9,7 +9,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::SharedNetwork;
 use tumen_model::AllocId;
-use tumen_model::resources::NetworkStatus;
+use tumen_model::scheduling::resources::NetworkStatus;
 
 /// The file that `ip netns add` makes for an allocation.
 pub(super) fn path(alloc: AllocId) -> PathBuf {

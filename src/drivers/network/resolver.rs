@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use tumen_env::host::name_servers;
 use tumen_env::{Clock, timeout};
-use tumen_model::resources::Dns;
+use tumen_model::scheduling::resources::Dns;
 use tumen_model::{ConfigValue, Task};
 use tumen_rpc::Gateway;
 

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 
 use super::bridge::{GATEWAY, Member};
-use tumen_model::address::IpRange;
+use tumen_model::text::address::IpRange;
 
 /// Deletes a table, whether it exists or not.
 pub(super) fn delete(table: &str) -> String {

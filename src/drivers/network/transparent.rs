@@ -9,8 +9,8 @@ use std::path::Path;
 
 use super::program::Programs;
 use super::rules::{delete, family};
-use tumen_model::connect::{self, VIRTUAL_RANGE};
-use tumen_model::driver_config::TransparentConfig;
+use tumen_model::job::connect::{self, VIRTUAL_RANGE};
+use tumen_model::job::driver_config::TransparentConfig;
 use tumen_model::{AllocatedPort, Allocation, TaskGroup};
 
 const TABLE: &str = "transparent_proxy";

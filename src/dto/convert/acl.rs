@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 use crate::acl as dto;
 use crate::time::Rfc3339Time;
 use tumen_auth::policy::{self, Policy};
-use tumen_model::access::Capability;
+use tumen_model::acl::access::Capability;
 use tumen_model::acl::{AclPolicy, AclRole, AclToken, OneTimeToken};
 
 /// A hash of texts that users can set, by which clients notice changes.

@@ -9,8 +9,8 @@ use crate::Rfc3339Time;
 use crate::alloc::*;
 use crate::job::{Job, job};
 use tumen_model as model;
-use tumen_model::device::AllocatedDevices;
-use tumen_model::resources::NetworkStatus;
+use tumen_model::cluster::device::AllocatedDevices;
+use tumen_model::scheduling::resources::NetworkStatus;
 
 /// An allocation in a list, with its resources and task states if requested.
 pub fn alloc_stub(alloc: &model::Allocation, resources: bool, states: bool) -> AllocListStub {
@@ -259,7 +259,7 @@ fn networks(alloc: &model::Allocation, owner: Option<&str>) -> Vec<NetworkResour
 fn requested_ports<'a>(
     alloc: &'a model::Allocation,
     owner: Option<&str>,
-) -> Vec<&'a model::resources::PortRequest> {
+) -> Vec<&'a model::scheduling::resources::PortRequest> {
     let Some(group) = alloc.task_group() else {
         return Vec::new();
     };
@@ -374,7 +374,7 @@ pub fn task_event(event: &model::TaskEvent) -> TaskEvent {
         let text = text(key);
         text.parse::<i64>()
             .ok()
-            .or_else(|| model::duration::parse(&text).ok())
+            .or_else(|| model::text::duration::parse(&text).ok())
             .unwrap_or_default()
     };
     TaskEvent {

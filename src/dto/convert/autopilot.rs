@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::super::operator::{AutopilotConfiguration, AutopilotHealth, AutopilotServer};
 use super::super::time::DurationString;
 use tumen_model::Timestamp;
-use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::cluster::autopilot::AutopilotConfig;
 use tumen_rpc::api::{ClusterHealth, ServerHealth};
 
 /// The autopilot configuration.
@@ -50,7 +50,7 @@ fn server(server: &ServerHealth, region: &str) -> AutopilotServer {
     let second = Duration::from_secs(1).as_nanos() as i64;
     let since = server.stable_since.unwrap_or_default();
     AutopilotServer {
-        last_contact: tumen_model::duration::format(server.last_contact),
+        last_contact: tumen_model::text::duration::format(server.last_contact),
         id: server.id.to_string(),
         name: format!("{}.{region}", server.name),
         address: server.addr.clone(),

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use crate::diff::{FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff};
 use crate::jobs::*;
 use tumen_model::job::JobSubmission as Submission;
-use tumen_model::value::plain_json;
-use tumen_model::{Allocation, ConfigValue, Job, JobKey, diff, scaling};
+use tumen_model::job::diff;
+use tumen_model::job::scaling;
+use tumen_model::job::value::plain_json;
+use tumen_model::{Allocation, ConfigValue, Job, JobKey};
 use tumen_rpc::api;
 
 use super::{alloc_stub, eval, metric};

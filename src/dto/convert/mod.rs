@@ -199,7 +199,9 @@ pub fn raft(raft: &api::RaftView, region: &str) -> RaftConfiguration {
 }
 
 /// The scheduler configuration.
-pub fn scheduler_config(config: &model::view::SchedulerConfig) -> SchedulerConfiguration {
+pub fn scheduler_config(
+    config: &model::scheduling::view::SchedulerConfig,
+) -> SchedulerConfiguration {
     SchedulerConfiguration {
         create_index: config.create_index,
         memory_oversubscription_enabled: config.memory_oversubscription,

@@ -10,9 +10,9 @@ use crate::agent::AgentMember;
 use crate::alloc::NetworkResource;
 use crate::node::*;
 use tumen_model as model;
-use tumen_model::cores::CoreSet;
-use tumen_model::device::NodeDevices;
-use tumen_model::node::DrainLimit;
+use tumen_model::cluster::cores::CoreSet;
+use tumen_model::cluster::device::NodeDevices;
+use tumen_model::cluster::node::DrainLimit;
 
 /// The optional fields of a node in a list that are requested.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,7 +67,7 @@ fn host_volumes(node: &model::Node) -> BTreeMap<String, HostVolume> {
 
 fn host_networks(node: &model::Node) -> BTreeMap<String, HostNetwork> {
     let networks = node.host_networks.iter();
-    let convert = |(name, network): (&String, &model::host_network::HostNetwork)| {
+    let convert = |(name, network): (&String, &model::cluster::host_network::HostNetwork)| {
         let network = HostNetwork {
             cidr: network.cidr.clone(),
             interface: network.interface.clone(),
@@ -155,7 +155,7 @@ fn drivers(node: &model::Node) -> BTreeMap<String, DriverInfo> {
         .collect()
 }
 
-fn drain(drain: &model::node::Drain) -> DrainStrategy {
+fn drain(drain: &model::cluster::node::Drain) -> DrainStrategy {
     DrainStrategy {
         deadline: match drain.spec.limit {
             DrainLimit::Never => 0,
@@ -168,7 +168,7 @@ fn drain(drain: &model::node::Drain) -> DrainStrategy {
     }
 }
 
-fn last_drain(drain: &model::node::LastDrain) -> LastDrain {
+fn last_drain(drain: &model::cluster::node::LastDrain) -> LastDrain {
     LastDrain {
         accessor_id: String::new(),
         meta: drain.meta.clone(),
@@ -202,7 +202,7 @@ fn devices(devices: &NodeDevices) -> serde_json::Value {
 
 fn resources(node: &model::Node) -> NodeResources {
     let total = &node.resources;
-    let mbits = |n: &model::node::NodeNetwork| i64::from(n.speed_mbits);
+    let mbits = |n: &model::cluster::node::NodeNetwork| i64::from(n.speed_mbits);
     let numa = cores_by_numa(node);
     NodeResources {
         cpu: NodeCpu {
@@ -310,7 +310,9 @@ fn address(address: &str, alias: &str) -> NodeAddress {
     }
 }
 
-fn named_network((name, network): (&String, &model::host_network::HostNetwork)) -> NodeNetwork {
+fn named_network(
+    (name, network): (&String, &model::cluster::host_network::HostNetwork),
+) -> NodeNetwork {
     NodeNetwork {
         addresses: vec![address(&network.address, name)],
         device: network.interface.clone(),
@@ -320,7 +322,7 @@ fn named_network((name, network): (&String, &model::host_network::HostNetwork)) 
     }
 }
 
-fn network(network: &model::node::NodeNetwork) -> NodeNetwork {
+fn network(network: &model::cluster::node::NodeNetwork) -> NodeNetwork {
     NodeNetwork {
         addresses: vec![address(&network.address, "default")],
         device: network.device.clone(),
@@ -350,7 +352,7 @@ fn reserved(node: &model::Node) -> NodeReservedResources {
 }
 
 /// A member of the gossip pool.
-pub fn member(member: &model::member::Member) -> AgentMember {
+pub fn member(member: &model::cluster::member::Member) -> AgentMember {
     let record = &member.record;
     let mut tags: BTreeMap<String, String> = [
         ("build", record.build.clone()),

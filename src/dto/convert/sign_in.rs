@@ -3,8 +3,8 @@
 use super::acl::hash;
 use crate::sign_in as dto;
 use crate::time::{DurationString, Rfc3339Time};
-use tumen_model::client_assertion::{AssertionKey, ClientAssertion, PrivateKey};
-use tumen_model::sign_in::{AuthConfig, AuthMethod, BindingRule, Leeway, SecretText};
+use tumen_model::acl::client_assertion::{AssertionKey, ClientAssertion, PrivateKey};
+use tumen_model::acl::sign_in::{AuthConfig, AuthMethod, BindingRule, Leeway, SecretText};
 
 pub fn auth_method(method: &AuthMethod) -> dto::AuthMethod {
     dto::AuthMethod {

@@ -2,7 +2,7 @@
 
 use crate::time::DurationString;
 use crate::variable as dto;
-use tumen_model::root_key::RootKeyMeta;
+use tumen_model::cluster::root_key::RootKeyMeta;
 use tumen_model::{Variable, VariableMeta};
 
 /// A variable without its items.

@@ -13,12 +13,12 @@ use crate::is_zero;
 use crate::jobs::ScalingPolicyStub;
 use tumen_model as model;
 use tumen_model::ConfigValue;
+use tumen_model::job::scaling::policy_id;
 use tumen_model::job::{
     Disconnect as DisconnectPolicy, JobSpec, MigrateStrategy, ReschedulePolicy, RestartMode,
     RestartPolicy, UpdateStrategy,
 };
-use tumen_model::resources::{self, PortRequest};
-use tumen_model::scaling::policy_id;
+use tumen_model::scheduling::resources::{self, PortRequest};
 use tumen_model::volume::VolumeRequest;
 
 serialize_only! {

@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use tumen_admission::draft::{MultiregionDraft, MultiregionRegionDraft, MultiregionStrategyDraft};
 use tumen_model as model;
-use tumen_model::multiregion::{JobRegion, Multiregion};
+use tumen_model::job::multiregion::{JobRegion, Multiregion};
 
 pub mod group;
 mod service;
@@ -241,7 +241,7 @@ fn periodic(periodic: &model::Periodic) -> Periodic<'_> {
     }
 }
 
-fn constraint(constraint: &model::constraint::Constraint) -> Constraint<'_> {
+fn constraint(constraint: &model::job::constraint::Constraint) -> Constraint<'_> {
     Constraint {
         left: &constraint.left,
         operand: constraint.operand.as_str(),
@@ -249,7 +249,7 @@ fn constraint(constraint: &model::constraint::Constraint) -> Constraint<'_> {
     }
 }
 
-fn affinity(affinity: &model::constraint::Affinity) -> Affinity<'_> {
+fn affinity(affinity: &model::job::constraint::Affinity) -> Affinity<'_> {
     Affinity {
         left: &affinity.left,
         operand: affinity.operand.as_str(),
@@ -258,7 +258,7 @@ fn affinity(affinity: &model::constraint::Affinity) -> Affinity<'_> {
     }
 }
 
-fn spread(spread: &model::constraint::Spread) -> Spread<'_> {
+fn spread(spread: &model::job::constraint::Spread) -> Spread<'_> {
     Spread {
         attribute: &spread.attribute,
         spread_target: list(&spread.targets, |target| SpreadTarget {

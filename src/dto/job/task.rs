@@ -11,9 +11,11 @@ use super::{
 };
 use crate::convert::nanos;
 use tumen_model as model;
-use tumen_model::cores::NumaAffinity;
-use tumen_model::value::plain_json;
-use tumen_model::{ConfigValue, connect, resources};
+use tumen_model::ConfigValue;
+use tumen_model::cluster::cores::NumaAffinity;
+use tumen_model::job::connect;
+use tumen_model::job::value::plain_json;
+use tumen_model::scheduling::resources;
 
 serialize_only! {
     pub struct Task<'a> {
@@ -228,7 +230,7 @@ pub(super) fn task<'a>(task: &'a model::Task, namespace: &'a str) -> Task<'a> {
     }
 }
 
-fn identity(identity: &model::identity::Identity) -> Identity<'_> {
+fn identity(identity: &model::acl::identity::Identity) -> Identity<'_> {
     Identity {
         audience: strings(&identity.audience),
         change_mode: identity.change_mode.as_str(),
@@ -243,7 +245,7 @@ fn identity(identity: &model::identity::Identity) -> Identity<'_> {
     }
 }
 
-fn artifact(artifact: &model::artifact::Artifact) -> Artifact<'_> {
+fn artifact(artifact: &model::job::artifact::Artifact) -> Artifact<'_> {
     Artifact {
         chown: artifact.chown,
         getter_headers: string_map(&artifact.headers),

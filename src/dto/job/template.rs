@@ -2,7 +2,7 @@
 
 use super::{list, serialize_only};
 use crate::convert::nanos;
-use tumen_model::template as model;
+use tumen_model::job::template as model;
 
 serialize_only! {
     pub struct Template<'a> {

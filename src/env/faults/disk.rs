@@ -9,7 +9,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use rustix::io::Errno;
 
 use super::{DiskFault, FaultContext};
-use crate::disk::{Disk, DiskFile, DiskLock, DiskResult, Open};
+use crate::files::disk::{Disk, DiskFile, DiskLock, DiskResult, Open};
 
 /// Whether an operation needs free disk space.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -152,9 +152,9 @@ mod tests {
 
     use super::*;
     use crate::Env;
-    use crate::alloc_fs::{FsError, RootedPath};
-    use crate::disk::{read_all, replace};
     use crate::faults::{FaultInjector, Faults};
+    use crate::files::alloc_fs::{FsError, RootedPath};
+    use crate::files::disk::{read_all, replace};
 
     fn set_fault(injector: &FaultInjector, disk: DiskFault) {
         injector.set(Faults {

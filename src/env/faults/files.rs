@@ -8,7 +8,9 @@ use futures_util::FutureExt;
 
 use super::FaultContext;
 use super::disk::Space::{self, Needed, NotNeeded};
-use crate::alloc_fs::{FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry};
+use crate::files::alloc_fs::{
+    FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry,
+};
 use crate::{AllocFs, Listener};
 
 pub(super) struct FaultFiles {

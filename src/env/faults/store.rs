@@ -8,7 +8,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 
 use super::FaultContext;
 use super::disk::Space::{Needed, NotNeeded};
-use crate::store::{Batch, Pair, Store, StoreError, Stores};
+use crate::files::store::{Batch, Pair, Store, StoreError, Stores};
 
 pub(super) struct FaultStores {
     inner: Arc<dyn Stores>,

@@ -17,13 +17,10 @@ use rustix::{
 };
 use tokio::net::UnixListener;
 
-use crate::{
-    AllocFs, Listener,
-    alloc_fs::{
-        FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry, TreeEntryKind,
-    },
-    blocking,
+use crate::files::alloc_fs::{
+    FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry, TreeEntryKind,
 };
+use crate::{AllocFs, Listener, blocking};
 
 use super::{
     memory_dir::{mount_memory, remove_tree},
@@ -451,7 +448,7 @@ fn usage(dir: OwnedFd) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::alloc_fs::suite;
+    use crate::files::alloc_fs::suite;
 
     #[tokio::test]
     async fn the_real_file_system_fulfils_the_contract() {

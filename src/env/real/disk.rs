@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt, future};
 use tokio::sync::oneshot;
 
-use crate::disk::{Disk, DiskFile, DiskLock, DiskResult, Open};
+use crate::files::disk::{Disk, DiskFile, DiskLock, DiskResult, Open};
 
 /// The stack size of a disk thread, which only makes system calls.
 const STACK_BYTES: usize = 256 << 10;

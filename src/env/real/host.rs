@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use rustix::thread::CpuSet;
 
 use crate::host::{DiskUsage, Host, HostFacts, HostUsage};
-use tumen_model::cores::{self, CoreSet};
+use tumen_model::cluster::cores::{self, CoreSet};
 
 /// The machine that this process runs on.
 pub struct RealHost;

@@ -12,7 +12,7 @@ use rustix::mount::{MountFlags, UnmountFlags};
 
 use super::alloc_fs::{open, opened_path, parent};
 use super::mounts::own_mounts;
-use crate::alloc_fs::{MemoryDir, RootedPath};
+use crate::files::alloc_fs::{MemoryDir, RootedPath};
 
 /// The files that container engines leave in the root of a container.
 const IN_CONTAINER: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];

@@ -5,7 +5,7 @@ use std::{ffi::OsString, io};
 use rustix::fs::{Gid, Mode, OFlags, Uid};
 
 use super::alloc_fs::{create_dir_all, parent, remove_all, write_all};
-use crate::alloc_fs::{NewFile, RootedPath};
+use crate::files::alloc_fs::{NewFile, RootedPath};
 
 /// Writes `new` beside `file`, then renames it. Both happen through the opened parent directory, so
 /// a task cannot lead the agent elsewhere meanwhile.

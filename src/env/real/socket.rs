@@ -13,7 +13,7 @@ use rustix::io::Errno;
 use tokio::net::UnixListener;
 
 use super::alloc_fs::parent;
-use crate::alloc_fs::RootedPath;
+use crate::files::alloc_fs::RootedPath;
 use crate::{Conn, Listener};
 
 /// Listens on a socket with this path, in the place of an existing file. Every user who reaches its

@@ -12,7 +12,7 @@ use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::store::{Batch, Pair, Store, StoreError, Stores};
+use crate::files::store::{Batch, Pair, Store, StoreError, Stores};
 
 /// The maximum number of queued requests.
 const QUEUE_MAX: usize = 256;
@@ -275,7 +275,7 @@ impl OpenStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::suite;
+    use crate::files::store::suite;
 
     #[tokio::test]
     async fn the_real_store_fulfils_the_contract() {

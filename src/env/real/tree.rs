@@ -10,7 +10,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use crate::alloc_fs::{TreeEntry, TreeEntryKind};
+use crate::files::alloc_fs::{TreeEntry, TreeEntryKind};
 
 const SECOND: i64 = 1_000_000_000;
 

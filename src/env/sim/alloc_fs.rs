@@ -12,12 +12,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use crate::{
-    AllocFs, Clock, Conn, Listener,
-    alloc_fs::{
-        FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry, TreeEntryKind,
-    },
+use crate::files::alloc_fs::{
+    FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry, TreeEntryKind,
 };
+use crate::{AllocFs, Clock, Conn, Listener};
 
 const DIR: u32 = 0o040_000;
 const FILE: u32 = 0o100_000;
@@ -327,7 +325,8 @@ impl AllocFs for SimAllocFs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{alloc_fs::suite, sim::SimClock};
+    use crate::files::alloc_fs::suite;
+    use crate::sim::SimClock;
 
     #[tokio::test(start_paused = true)]
     async fn the_simulated_file_system_fulfils_the_contract() {

@@ -24,7 +24,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::sync::watch;
 
-use crate::disk::{Disk, DiskFile, DiskLock, DiskResult, Open};
+use crate::files::disk::{Disk, DiskFile, DiskLock, DiskResult, Open};
 
 /// The unit of torn writes.
 const SECTOR: usize = 512;
@@ -565,7 +565,7 @@ impl DiskFile for SimFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::read_all;
+    use crate::files::disk::read_all;
 
     async fn file_with(disk: &SimDisk, synced: &'static [u8]) -> Arc<dyn DiskFile> {
         disk.create_dir_all(Path::new("/d")).await.unwrap();

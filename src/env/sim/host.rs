@@ -6,7 +6,7 @@ use std::path::Path;
 use futures_util::future::{BoxFuture, FutureExt, ready};
 
 use crate::host::{DiskUsage, Host, HostFacts, HostUsage};
-use tumen_model::cores::CoreSet;
+use tumen_model::cluster::cores::CoreSet;
 
 const GIB: u64 = 1 << 30;
 

@@ -10,7 +10,7 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 
-use crate::store::{Batch, Pair, Store, StoreError, Stores};
+use crate::files::store::{Batch, Pair, Store, StoreError, Stores};
 
 type Image = BTreeMap<Vec<u8>, Vec<u8>>;
 type Changes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
@@ -120,7 +120,7 @@ fn apply(image: &mut Image, changes: &[(Vec<u8>, Option<Vec<u8>>)]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::suite;
+    use crate::files::store::suite;
 
     #[tokio::test(start_paused = true)]
     async fn the_simulated_store_fulfils_the_contract() {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{App, Gauges, read};
-use tumen_model::node::NodeStatus;
+use tumen_model::cluster::node::NodeStatus;
 use tumen_model::{EvalStatus, Evaluation, JobStatus, Timestamp};
 use tumen_rpc::api::JobList;
 use tumen_rpc::{AgentInfo, Body, Read};

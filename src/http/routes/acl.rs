@@ -10,10 +10,10 @@ use crate::page::{Key, Listing};
 use crate::respond::{self, Meta};
 use tumen_dto::acl as dto;
 use tumen_dto::convert;
+use tumen_model::acl::identity::IntroductionRequest;
 use tumen_model::acl::{
     AclObjects, AclPolicy, AclRead, AclRole, AclWrite, PolicyWorkload, RoleLink, TokenRequest,
 };
-use tumen_model::identity::IntroductionRequest;
 use tumen_model::{Namespace, Secret};
 use tumen_rpc::{CallResponse, Op, Read};
 

@@ -12,8 +12,8 @@ use crate::{regions, respond};
 use tumen_dto::agent::*;
 use tumen_dto::convert;
 use tumen_model::Access;
-use tumen_model::member::Member;
-use tumen_model::trust::Order;
+use tumen_model::cluster::member::Member;
+use tumen_model::cluster::trust::Order;
 use tumen_rpc::{AgentError, AgentInfo, Health, KeyringOp};
 
 use super::{inspection, removal, workers};

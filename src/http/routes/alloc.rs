@@ -14,7 +14,7 @@ use crate::respond::Meta;
 use tumen_dto::alloc::{AllocStopResponse, Allocation as AllocJson};
 use tumen_dto::convert;
 use tumen_model::operation::StopAlloc;
-use tumen_model::why::Subject;
+use tumen_model::scheduling::why::Subject;
 use tumen_model::{AllocId, Allocation};
 use tumen_rpc::{CallResponse, Op, Read};
 

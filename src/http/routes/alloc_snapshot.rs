@@ -17,8 +17,8 @@ use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::handle::StreamingResponse;
 use crate::respond;
-use tumen_env::alloc_fs::{TreeEntry, TreeEntryKind};
-use tumen_env::archive::{dir_header, file_header};
+use tumen_env::files::alloc_fs::{TreeEntry, TreeEntryKind};
+use tumen_env::files::archive::{dir_header, file_header};
 use tumen_model::{AllocId, Capability};
 use tumen_rpc::{NodeApi, NodeError, NodeRequest, NodeResponse};
 

@@ -8,9 +8,9 @@ use crate::context::{Ctx, body};
 use crate::error::HttpError;
 use crate::respond;
 use tumen_dto::operator::TlsAuthority;
-use tumen_model::member_name::{MemberName, RemovedAgents};
+use tumen_model::cluster::member_name::{MemberName, RemovedAgents};
+use tumen_model::cluster::trust::{AUTHORITIES, Order};
 use tumen_model::operation::VariableWrite;
-use tumen_model::trust::{AUTHORITIES, Order};
 use tumen_model::{Access, Namespace};
 use tumen_rpc::Read;
 

@@ -8,7 +8,7 @@ use crate::page::{Key, Listing};
 use crate::respond::Meta;
 use tumen_dto::convert;
 use tumen_dto::deployment::*;
-use tumen_model::multiregion::MultiregionWrite;
+use tumen_model::job::multiregion::MultiregionWrite;
 use tumen_model::operation::{PauseDeployment, PromoteDeployment, SetDeploymentHealth};
 use tumen_model::{AllocId, DeploymentId};
 use tumen_rpc::{CallResponse, Op, Read};

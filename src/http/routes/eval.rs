@@ -14,8 +14,8 @@ use crate::respond::Meta;
 use tumen_dto::convert;
 use tumen_dto::eval::{EvalCountResponse, Evaluation as EvalJson};
 use tumen_dto::eval::{EvalDeleteRequest, EvalDeleteResponse};
-use tumen_model::filter::Filter;
-use tumen_model::why::Subject;
+use tumen_model::scheduling::why::Subject;
+use tumen_model::text::filter::Filter;
 use tumen_model::{EvalId, Evaluation};
 use tumen_rpc::{CallResponse, Op, Read};
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::context::{Ctx, body};
 use crate::error::HttpError;
 use crate::respond::Meta;
-use tumen_model::identity::{KeyAlgorithm, PublicKey};
+use tumen_model::acl::identity::{KeyAlgorithm, PublicKey};
 use tumen_rpc::api::Read;
 
 /// How long a copy of the keys may be used: a new key signs tokens as soon as it exists.

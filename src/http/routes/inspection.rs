@@ -11,7 +11,8 @@ use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::{identity, respond};
 use tumen_dto::agent::HostDataResponse;
-use tumen_model::{NodeId, duration};
+use tumen_model::NodeId;
+use tumen_model::text::duration;
 use tumen_rpc::{Inspection, InspectionOpen, LogFrames};
 
 /// The longest CPU profile.

@@ -13,7 +13,7 @@ use crate::respond::Meta;
 use tumen_dto::convert;
 use tumen_dto::eval::Evaluation;
 use tumen_dto::job::job as job_json;
-use tumen_model::why::Subject;
+use tumen_model::scheduling::why::Subject;
 use tumen_model::{Job, JobKey};
 use tumen_rpc::Read;
 

@@ -10,8 +10,8 @@ use tumen_admission::draft::JobDraft;
 use tumen_dto::client::IndexOnly;
 use tumen_dto::convert;
 use tumen_dto::jobs::*;
+use tumen_model::job::multiregion::MultiregionWrite;
 use tumen_model::job::{JobSpec, JobSubmission as Submission};
-use tumen_model::multiregion::MultiregionWrite;
 use tumen_model::operation::{
     DeregisterJob, EvaluateJob, PlanJob, RegisterJob, RevertJob, SetJobStability,
 };

@@ -10,8 +10,10 @@ use tumen_dto::convert;
 use tumen_dto::jobs::{JobValidateRequest, JobValidateResponse, JobsParseRequest};
 use tumen_jobspec as jobspec;
 use tumen_jobspec::{Diagnostic, NoHostAccess, Source, Variables, render};
+use tumen_model::cluster::pool;
 use tumen_model::job::JobSpec;
-use tumen_model::{Access, Capability, Namespace, pool, validation_error};
+use tumen_model::job::validation_error;
+use tumen_model::{Access, Capability, Namespace};
 use tumen_rpc::{Body, Query, Read};
 
 /// The names of the job file and its variables in error messages.

@@ -9,7 +9,7 @@ use crate::context::{Ctx, body};
 use crate::error::HttpError;
 use crate::respond;
 use tumen_dto::join_token::{JoinToken as TokenJson, JoinTokenRequest};
-use tumen_model::join_token::{self, JoinToken, StoredToken};
+use tumen_model::cluster::join_token::{self, JoinToken, StoredToken};
 use tumen_model::operation::{VariableWrite, WriteVariable};
 use tumen_model::{Access, Namespace, Timestamp};
 use tumen_rpc::{Op, Read};

@@ -8,8 +8,8 @@ use crate::error::HttpError;
 use crate::nomad_metrics;
 use crate::respond;
 use tumen_dto::misc::{GaugeValue, MetricsSummary, SampledValue};
-use tumen_env::metrics::{Key, Observed, Snapshot};
-use tumen_env::prometheus;
+use tumen_env::telemetry::metrics::{Key, Observed, Snapshot};
+use tumen_env::telemetry::prometheus;
 
 /// `/v1/metrics`
 pub(super) async fn metrics(ctx: &Ctx) -> Result<Response, HttpError> {

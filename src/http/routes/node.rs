@@ -10,9 +10,9 @@ use crate::page::{Key, Listing};
 use crate::respond::Meta;
 use tumen_dto::convert::{self, NodeExtras};
 use tumen_dto::node::*;
-use tumen_model::node::{DrainLimit, DrainSpec};
+use tumen_model::cluster::node::{DrainLimit, DrainSpec};
 use tumen_model::operation::{DrainNode, SetNodeEligibility};
-use tumen_model::why::Subject;
+use tumen_model::scheduling::why::Subject;
 use tumen_model::{Eligibility, NodeId};
 use tumen_rpc::{CallResponse, Op, Read};
 

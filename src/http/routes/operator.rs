@@ -16,7 +16,7 @@ use tumen_dto::operator::*;
 use tumen_dto::page::decode;
 use tumen_model::Access;
 use tumen_model::operation::SetConfig;
-use tumen_model::view::{Algorithm, Preemption, SchedulerConfig};
+use tumen_model::scheduling::view::{Algorithm, Preemption, SchedulerConfig};
 use tumen_rpc::api::RaftView;
 use tumen_rpc::{CallResponse, Op, Query, Read};
 

@@ -14,7 +14,7 @@ use crate::error::HttpError;
 use crate::page::Key;
 use crate::respond::{self, Meta};
 use tumen_dto::node::NodePool;
-use tumen_model::pool;
+use tumen_model::cluster::pool;
 use tumen_rpc::{CallResponse, Op, Read};
 
 pub(super) fn to_dto(pool: &pool::NodePool) -> NodePool {

@@ -9,9 +9,9 @@ use crate::respond::Meta;
 use tumen_dto::convert;
 use tumen_dto::job::group::{Scaling, scaling};
 use tumen_dto::jobs::JobScaleRequest;
+use tumen_model::job::scaling::ScalingNote;
+use tumen_model::job::value::plain_json;
 use tumen_model::operation::{NoteScaling, ScaleJob};
-use tumen_model::scaling::ScalingNote;
-use tumen_model::value::plain_json;
 use tumen_model::{Capability, Job, JobKey, Purpose};
 use tumen_rpc::{Op, Read};
 

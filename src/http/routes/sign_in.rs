@@ -11,11 +11,11 @@ use crate::page::Key;
 use crate::respond::Meta;
 use tumen_dto::convert;
 use tumen_dto::sign_in as dto;
-use tumen_model::acl::{AclObjects, AclRead, AclWrite};
-use tumen_model::sign_in::{
+use tumen_model::acl::sign_in::{
     AuthMethodRequest, BindingRuleRequest, OidcAnswer, OidcRequest, SecretText, SignInObjects,
     SignInRead, SignInWrite,
 };
+use tumen_model::acl::{AclObjects, AclRead, AclWrite};
 
 use super::acl::{done, read, unexpected, write, written_token};
 use super::{id_of, list, uuid_of};

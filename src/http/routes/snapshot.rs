@@ -12,7 +12,7 @@ use crate::context::{Ctx, body, unexpected_reply};
 use crate::error::HttpError;
 use crate::handle::StreamingResponse;
 use crate::respond::{self, Meta};
-use tumen_env::archive::{self, Archive};
+use tumen_env::files::archive::{self, Archive};
 use tumen_model::Access;
 use tumen_model::operation::SnapshotChunk;
 use tumen_rpc::{CallResponse, Op, Query, Read};

@@ -12,8 +12,9 @@ use tumen_dto::convert;
 use tumen_dto::diff::JobDiff;
 use tumen_dto::job::job as job_json;
 use tumen_dto::jobs::{JobTagRequest, JobTagResponse, JobVersionsResponse};
+use tumen_model::job::diff;
 use tumen_model::operation::SetVersionTag;
-use tumen_model::{Capability, Job, JobKey, Purpose, diff};
+use tumen_model::{Capability, Job, JobKey, Purpose};
 use tumen_rpc::{CallResponse, Op, Read};
 
 /// `GET /v1/job/<id>/versions`

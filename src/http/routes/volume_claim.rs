@@ -9,7 +9,7 @@ use crate::error::HttpError;
 use crate::page::Key;
 use crate::respond::{self, Meta};
 use tumen_dto::volume::VolumeClaim;
-use tumen_model::access::{Capability, Purpose};
+use tumen_model::acl::access::{Capability, Purpose};
 use tumen_model::operation::DeleteVolumeClaim;
 use tumen_model::volume;
 use tumen_rpc::{CallResponse, Op, Read};

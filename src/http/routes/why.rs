@@ -7,7 +7,7 @@ use crate::context::{Ctx, body};
 use crate::error::HttpError;
 use crate::respond::Meta;
 use tumen_dto::explain;
-use tumen_model::why::Subject;
+use tumen_model::scheduling::why::Subject;
 use tumen_rpc::Read;
 
 /// Responds with the explanation of `subject`; `missing` is the error text if it does not exist.

@@ -8,7 +8,7 @@ use crate::context::Ctx;
 use crate::error::HttpError;
 use tumen_dto::Rfc3339Time;
 use tumen_dto::agent::{SchedulerWorker, SchedulerWorkerConfig, SchedulerWorkers};
-use tumen_model::workers::{WorkerConfig, WorkerStatus};
+use tumen_model::cluster::workers::{WorkerConfig, WorkerStatus};
 
 /// Nomad's scheduler for garbage collection. That cannot be turned off, there as here.
 const CORE: &str = "_core";

@@ -10,8 +10,8 @@ use tokio::io::AsyncWriteExt;
 use tokio_tungstenite::tungstenite::Message;
 use tumen_env as env;
 use tumen_model::ConfigValue;
+use tumen_model::cluster::pool::NodePool;
 use tumen_model::ids::{JobKey, Namespace};
-use tumen_model::pool::NodePool;
 use tumen_rpc::{ApiError, Op, Read};
 
 use super::fake::{ALLOC, DEPLOYMENT, NODE, Server, State, cluster, job};
@@ -1118,7 +1118,7 @@ async fn snapshots_are_saved_and_damaged_ones_rejected() {
     let saved = server.get("/v1/operator/snapshot").await;
     assert_eq!(saved.header("Content-Type"), Some("application/x-gzip"));
     assert_eq!(saved.header("Content-Encoding"), None);
-    let digest = tumen_env::archive::digest(super::fake::SNAPSHOT);
+    let digest = tumen_env::files::archive::digest(super::fake::SNAPSHOT);
     assert_eq!(saved.header("Digest"), Some(&*digest));
     assert!(saved.body == super::fake::SNAPSHOT);
 

@@ -17,18 +17,18 @@ use tumen_admission::validate::validate;
 use tumen_env as env;
 use tumen_env::{Env, LogRing, Metrics, Task};
 use tumen_model::acl::AclObjects;
-use tumen_model::autopilot::AutopilotConfig;
-use tumen_model::child_job::Dispatched;
-use tumen_model::identity::{KeyAlgorithm, PublicKey, PublicKeys};
+use tumen_model::acl::identity::{KeyAlgorithm, PublicKey, PublicKeys};
+use tumen_model::cluster::autopilot::AutopilotConfig;
+use tumen_model::cluster::member::{Member, MemberRecord, MemberStatus, ServerRole};
+use tumen_model::cluster::pool::NodePool;
+use tumen_model::cluster::root_key::RootKeyInfo;
 use tumen_model::ids::*;
-use tumen_model::member::{Member, MemberRecord, MemberStatus, ServerRole};
+use tumen_model::job::child_job::Dispatched;
 use tumen_model::namespace::NamespaceSpec;
 use tumen_model::operation::{VariableWrite, WriteVariable};
-use tumen_model::pool::NodePool;
-use tumen_model::resources::Amounts;
-use tumen_model::root_key::RootKeyInfo;
+use tumen_model::scheduling::resources::Amounts;
+use tumen_model::scheduling::why::{Subject, Why};
 use tumen_model::variable::Items;
-use tumen_model::why::{Subject, Why};
 use tumen_model::*;
 use tumen_rpc::agent::*;
 use tumen_rpc::api::*;
@@ -114,7 +114,7 @@ fn node() -> Node {
             ("os.name".to_string(), "debian".to_string()),
         ]),
         meta: BTreeMap::new(),
-        resources: tumen_model::node::NodeResources {
+        resources: tumen_model::cluster::node::NodeResources {
             amounts: Amounts {
                 cpu_mhz: 5192,
                 memory_mb: 24105,
@@ -128,7 +128,7 @@ fn node() -> Node {
         reserved: Default::default(),
         drivers: BTreeMap::from([(
             "mock_driver".to_string(),
-            tumen_model::node::DriverInfo {
+            tumen_model::cluster::node::DriverInfo {
                 detected: true,
                 healthy: true,
                 description: "Healthy".into(),
@@ -168,7 +168,7 @@ fn alloc(job: &Arc<Job>) -> Allocation {
         id: ALLOC.parse().unwrap(),
         namespace: Namespace::default(),
         eval_id: EVAL.parse().unwrap(),
-        name: tumen_model::alloc::alloc_name(&job.spec.id, "app", 0),
+        name: tumen_model::scheduling::alloc::alloc_name(&job.spec.id, "app", 0),
         node_id: NODE.parse().unwrap(),
         node_name: "dev1".into(),
         job_id: job.spec.id.clone(),
@@ -235,7 +235,7 @@ fn deployment(job: &Job) -> Deployment {
             },
         )]),
         status: DeploymentStatus::Successful,
-        status_description: tumen_model::deployment::description::SUCCESSFUL.into(),
+        status_description: tumen_model::scheduling::deployment::description::SUCCESSFUL.into(),
         eval_priority: 50,
         create_index: 14,
         modify_index: 24,
@@ -751,11 +751,14 @@ impl AgentApi for Fake {
         Box::pin(async { Err(NodeError::Failed("nothing to inspect".into())) })
     }
 
-    fn workers(&self) -> Option<tumen_model::workers::WorkerStatus> {
+    fn workers(&self) -> Option<tumen_model::cluster::workers::WorkerStatus> {
         Some(Default::default())
     }
 
-    fn set_workers(&self, _: tumen_model::workers::WorkerConfig) -> Result<(), AgentError> {
+    fn set_workers(
+        &self,
+        _: tumen_model::cluster::workers::WorkerConfig,
+    ) -> Result<(), AgentError> {
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tumen_model::ids::*;
-use tumen_model::why::*;
+use tumen_model::scheduling::why::*;
 use tumen_model::{
     AllocClientStatus, AllocMetric, Allocation, DeploymentStatus, EvalStatus, Evaluation, Node,
     NodeStatus, Timestamp,

@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp, Zoned, fmt::temporal::DateTimeParser};
 
 use super::{CallError, Function, Kind, Param, failed, text};
 use crate::value::Value;
-use tumen_model::duration;
+use tumen_model::text::duration;
 
 const TIMESTAMP: Param = Param("timestamp", Kind::String);
 

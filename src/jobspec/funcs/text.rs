@@ -2,7 +2,7 @@
 
 use super::{CallError, Function, Kind, Param, check_length, failed, integer, list, text};
 use crate::value::Value;
-use tumen_model::go_regex;
+use tumen_model::text::go_regex;
 
 const STR: Param = Param("str", Kind::String);
 

@@ -26,7 +26,7 @@ use self::response::Missing;
 use super::catalog::Catalog;
 use super::instances::{self, Filter, Origin};
 use tumen_env::{Conn, Datagram, Env, Listener, TaskSet, timeout};
-use tumen_model::connect::{MeshService, PROXY_SUFFIX, proxy_service};
+use tumen_model::job::connect::{MeshService, PROXY_SUFFIX, proxy_service};
 use tumen_model::{MemberRecord, MemberStatus, Members, Namespace, ServiceRegistration};
 use tumen_rpc::Gateway;
 

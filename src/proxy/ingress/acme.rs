@@ -23,11 +23,12 @@ use super::certificates::Certificates;
 use super::challenge::{Answer, Challenge};
 use crate::routes::Routes;
 use crate::routes::certificate;
-use tumen_env::fetch::{Fetch, Trust};
+use tumen_env::net::fetch::{Fetch, Trust};
 use tumen_env::{Env, timeout, tls};
+use tumen_model::error_chain;
 use tumen_model::operation::{VariableWrite, WriteVariable};
 use tumen_model::variable::Items;
-use tumen_model::{Caller, Namespace, RequestId, error_chain};
+use tumen_model::{Caller, Namespace, RequestId};
 use tumen_rpc::api::{Api, Body, Call, CallResponse, Op, Query, Read};
 
 /// The variable with the account, which is locked by the ingress that asks for certificates.

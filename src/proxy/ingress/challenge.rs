@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 
 use super::acme::{Acme, read_item};
 use tumen_env::Env;
-use tumen_env::fetch::{Fetch, Limits};
+use tumen_env::net::fetch::{Fetch, Limits};
 use tumen_env::tls::{self, Hello, Identity, Lifetime, ServerConfig};
 use tumen_model::operation::VariableWrite;
 use tumen_rpc::api::Api;

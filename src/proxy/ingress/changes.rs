@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use tumen_env::Env;
-use tumen_env::backoff::Backoff;
+use tumen_env::task::backoff::Backoff;
 use tumen_rpc::api::{Api, Body, Query, Read};
 
 /// How long one read waits for a change.

@@ -11,8 +11,8 @@ use regex::Regex;
 use super::labels::Options;
 pub use super::password::Hash;
 use super::rule::compile as regex;
-use tumen_model::address::IpRange;
-use tumen_model::duration;
+use tumen_model::text::address::IpRange;
+use tumen_model::text::duration;
 
 /// One step for requests and responses.
 #[derive(Clone, Debug)]

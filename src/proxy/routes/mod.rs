@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 
 use crate::balance::Targets;
 use crate::instances::works;
-use tumen_model::address::join_host_port;
+use tumen_model::text::address::join_host_port;
 use tumen_model::{Namespace, ServiceRegistration};
 
 use labels::{Labels, Objects, Options};

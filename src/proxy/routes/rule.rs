@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use hyper::HeaderMap;
 use regex::Regex;
 
-use tumen_model::address::IpRange;
+use tumen_model::text::address::IpRange;
 
 /// How deep parentheses and `!` may be nested.
 const DEPTH_MAX: usize = 32;

@@ -11,7 +11,7 @@ use super::labels::Options;
 use super::middleware::Middleware;
 use super::rule::{Request, Rule};
 use super::{Backend, MIDDLEWARES_MAX, PLAIN, Routes, SECURE, Service, add_middlewares, take_tls};
-use tumen_model::address::IpRange;
+use tumen_model::text::address::IpRange;
 use tumen_model::traffic::EntryPoint;
 
 /// Where connections that fulfil a rule go.

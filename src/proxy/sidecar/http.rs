@@ -11,9 +11,10 @@ use hyper::header::CONTENT_TYPE;
 use super::{LOOPBACK, Proxy};
 use crate::http_server::{self, Client, host_of, text, without_port};
 use crate::routes::{Backend, Protocol, Target};
-use tumen_env::{Conn, TaskSet, prometheus};
-use tumen_model::connect::{MeshService, UpstreamSettings};
+use tumen_env::telemetry::prometheus;
+use tumen_env::{Conn, TaskSet};
 use tumen_model::glob;
+use tumen_model::job::connect::{MeshService, UpstreamSettings};
 
 impl Proxy {
     /// Passes requests for the exposed paths of a port on to their servers.

@@ -33,10 +33,10 @@ use self::upstream::Upstream;
 use super::balance::Balancer;
 use super::connector::Direct;
 use super::forward::Forwarder;
-use tumen_env::log::{Format, Level};
+use tumen_env::telemetry::log::{Format, Level};
 use tumen_env::tls::{self, Certificate, Secured};
 use tumen_env::{Conn, Env, Listener, TaskSet, real, timeout};
-use tumen_model::connect::MeshService;
+use tumen_model::job::connect::MeshService;
 
 /// How long one attempt to connect may take, and the start of TLS.
 const CONNECT_MAX: Duration = Duration::from_secs(5);

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use super::http::backend;
 use crate::routes::Backend;
 use tumen_env::tls::{self, ClientConfig, Clients, Identity, Protocol, ServerConfig};
-use tumen_model::connect::ProxySettings;
+use tumen_model::job::connect::ProxySettings;
 
 /// The file, and what it said last.
 pub(super) struct SettingsFile {

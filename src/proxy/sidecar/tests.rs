@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::*;
 use tumen_env::sim::SimWorld;
 use tumen_env::tls::{Authority, Lifetime, Names, signing_request};
-use tumen_model::connect::{ExposedPath, ProxyIdentity, ProxySettings, UpstreamSettings};
+use tumen_model::job::connect::{ExposedPath, ProxyIdentity, ProxySettings, UpstreamSettings};
 
 const LIMIT: Duration = Duration::from_secs(1);
 

@@ -6,9 +6,9 @@ use std::{fs, io};
 
 use tokio_util::io::{InspectReader, InspectWriter};
 
-use tumen_env::metrics::Snapshot;
+use tumen_env::telemetry::metrics::Snapshot;
 use tumen_env::{Conn, Env, Metrics};
-use tumen_model::connect::MeshService;
+use tumen_model::job::connect::MeshService;
 pub(super) use tumen_model::traffic::Direction;
 use tumen_model::traffic::{PeerCounts, PeerTraffic};
 

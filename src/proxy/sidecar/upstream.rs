@@ -13,7 +13,7 @@ use super::{CONNECT_MAX, Proxy, copy, service_of};
 use crate::connector::{Connector, connect};
 use crate::routes::Protocol;
 use tumen_env::{Conn, Env, timeout, tls};
-use tumen_model::connect::MeshService;
+use tumen_model::job::connect::MeshService;
 
 /// Reaches the instances of one service, and no others.
 pub(super) struct Upstream {

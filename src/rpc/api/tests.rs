@@ -4,9 +4,9 @@ use uuid::Uuid;
 
 use super::*;
 use tumen_model::Level;
+use tumen_model::cluster::node::{DrainLimit, DrainSpec};
 use tumen_model::job::{JobSpec, JobType};
-use tumen_model::node::{DrainLimit, DrainSpec};
-use tumen_model::view::Algorithm;
+use tumen_model::scheduling::view::Algorithm;
 use tumen_model::{AllocClientStatus, Eligibility, SmallMap};
 
 fn uuid(n: u128) -> Uuid {

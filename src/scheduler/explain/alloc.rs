@@ -7,10 +7,13 @@ use super::ExplainContext;
 use super::template;
 use super::text::{ago, count, list, quoted, sentence, span, step};
 use crate::reschedule::{When, failed_at, reschedule_time};
-use tumen_model::why::{AllocWhy, EventWhy, Step, TaskWhy, Verdict, Why, WhyKind, logs_command};
+use tumen_model::scheduling::why::{
+    AllocWhy, EventWhy, Step, TaskWhy, Verdict, Why, WhyKind, logs_command,
+};
+use tumen_model::text::duration;
 use tumen_model::{
     AllocClientStatus, AllocDesiredStatus, Allocation, EvalStatus, NodeStatus, TaskEvent,
-    TaskPhase, TaskState, Timestamp, duration,
+    TaskPhase, TaskState, Timestamp,
 };
 
 /// How many of a task's last events are shown.

@@ -2,8 +2,8 @@
 
 use super::text::{ago, count, list, namespace_flag, quoted, sentence, span, step};
 use super::{ExplainContext, job};
+use tumen_model::scheduling::why::{GroupWhy, Verdict, Why, WhyKind};
 use tumen_model::text::shell_word;
-use tumen_model::why::{GroupWhy, Verdict, Why, WhyKind};
 use tumen_model::{EvalStatus, Evaluation};
 
 pub(super) fn why(ctx: ExplainContext<'_>, eval: &Evaluation) -> Why {
@@ -110,7 +110,7 @@ fn state(ctx: ExplainContext<'_>, eval: &Evaluation) -> (Verdict, String) {
 
 /// What its plan changed.
 fn changes(eval: &Evaluation) -> String {
-    let sum = |of: fn(&tumen_model::diff::DesiredUpdates) -> u64| -> u64 {
+    let sum = |of: fn(&tumen_model::job::diff::DesiredUpdates) -> u64| -> u64 {
         eval.annotations.values().map(of).sum()
     };
     let changes = [

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::text::{ago, count, has, is, job_command, list, quoted, sentence, span, step};
 use super::{ExplainContext, alloc, launcher, placement, quota};
 use crate::alloc_class::{batch_succeeded, is_old_terminal};
-use tumen_model::why::{AllocWhy, GroupWhy, Step, Verdict, Why, WhyKind};
+use tumen_model::scheduling::why::{AllocWhy, GroupWhy, Step, Verdict, Why, WhyKind};
 use tumen_model::{
     AllocClientStatus, AllocDesiredStatus, Allocation, Deployment, DeploymentGroup,
     DeploymentStatus, EvalStatus, EvalTrigger, Job, JobKey, TaskGroup,

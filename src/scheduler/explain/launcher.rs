@@ -2,7 +2,7 @@
 
 use super::ExplainContext;
 use super::text::{count, is, job_command, sentence, span, step};
-use tumen_model::why::{Verdict, Why};
+use tumen_model::scheduling::why::{Verdict, Why};
 use tumen_model::{Job, Periodic};
 
 /// Adds what the job waits for, and how many of its children run.

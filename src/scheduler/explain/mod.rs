@@ -20,10 +20,10 @@ pub use placement::placement;
 
 use std::sync::Arc;
 
-use tumen_model::why::{Subject, Why};
+use tumen_model::scheduling::why::{Subject, Why};
 use tumen_model::{ClusterView, EvalStatus, Evaluation, JobKey, Timestamp};
 
-pub use tumen_model::view::EvalReader;
+pub use tumen_model::scheduling::view::EvalReader;
 
 /// The data that explanations are made from.
 #[derive(Clone, Copy)]

@@ -3,9 +3,9 @@
 use super::ExplainContext;
 use super::placement::{driver_problem, unready};
 use super::text::{ago, count, number, quoted, sentence, span, step};
-use tumen_model::connect::PROXY_DRIVER;
-use tumen_model::node::{DrainLimit, GossipTransport};
-use tumen_model::why::{Rule, Step, Verdict, Why, WhyKind};
+use tumen_model::cluster::node::{DrainLimit, GossipTransport};
+use tumen_model::job::connect::PROXY_DRIVER;
+use tumen_model::scheduling::why::{Rule, Step, Verdict, Why, WhyKind};
 use tumen_model::{AllocClientStatus, Node, NodeStatus};
 
 /// A node is full if a smaller share of a resource is free, in per cent.

@@ -14,8 +14,8 @@ use crate::feasibility::{
 use crate::ports::PortConflict;
 use crate::proposed_nodes::ProposedNodes;
 use crate::rank::{DistinctConflict, FitFailure, Ranker};
-use tumen_model::resources::Amounts;
-use tumen_model::why::{Holder, NearMiss, Placement, Removed, Rule, Step};
+use tumen_model::scheduling::resources::Amounts;
+use tumen_model::scheduling::why::{Holder, NearMiss, Placement, Removed, Rule, Step};
 use tumen_model::{
     Allocation, ClusterView, Constraint, Eligibility, Job, Node, NodeId, NodeStatus, TaskGroup,
 };

@@ -3,7 +3,7 @@
 use super::ExplainContext;
 use super::text::{count, has, list, span, step};
 use tumen_model::quota::QuotaHit;
-use tumen_model::why::{GroupWhy, Step};
+use tumen_model::scheduling::why::{GroupWhy, Step};
 use tumen_model::{Evaluation, JobKey};
 
 /// The quota that a group's missing instances would exceed.

@@ -1,7 +1,7 @@
 //! Explains which values the templates of a task wait for.
 
 use super::text::{list, namespace_flag, step};
-use tumen_model::why::Step;
+use tumen_model::scheduling::why::Step;
 use tumen_model::{TaskEvent, TaskPhase, TaskState};
 
 /// The missing values that a waiting task has reported last, as its client names them:

@@ -1,7 +1,7 @@
 //! Helpers to format sentences.
 
+use tumen_model::scheduling::why::Step;
 use tumen_model::text::shell_word;
-use tumen_model::why::Step;
 use tumen_model::{JobKey, Namespace, Timestamp};
 
 /// `1 node`, `3 nodes`.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::updating::running;
 use super::world::*;
-use tumen_model::deployment::description;
+use tumen_model::scheduling::deployment::description;
 use tumen_model::*;
 
 #[test]

@@ -2,8 +2,8 @@
 
 use super::updating::running;
 use super::world::*;
+use tumen_model::cluster::node::DrainLimit;
 use tumen_model::job::{DiskData, JobSpec};
-use tumen_model::node::DrainLimit;
 use tumen_model::*;
 
 fn with_data(migrate: bool) -> JobSpec {

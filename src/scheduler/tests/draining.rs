@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::updating::running;
 use super::world::*;
-use tumen_model::node::DrainLimit;
+use tumen_model::cluster::node::DrainLimit;
 use tumen_model::*;
 
 const AN_HOUR: DrainLimit = DrainLimit::After(Duration::from_secs(3600));

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::world::*;
 use crate::explain::{EvalReader, ExplainContext, explain};
-use tumen_model::node::{Drain, DrainLimit, DrainSpec, DriverInfo};
-use tumen_model::why::{Rule, Subject, Verdict, Why};
+use tumen_model::cluster::node::{Drain, DrainLimit, DrainSpec, DriverInfo};
+use tumen_model::scheduling::why::{Rule, Subject, Verdict, Why};
 use tumen_model::*;
 
 /// A world and its evaluations.

@@ -2,8 +2,8 @@
 
 use super::world::*;
 use crate::ScheduleResult;
-use tumen_model::device::{DeviceRequest, NodeDevices};
-use tumen_model::host_network::HostNetwork;
+use tumen_model::cluster::device::{DeviceRequest, NodeDevices};
+use tumen_model::cluster::host_network::HostNetwork;
 use tumen_model::job::JobSpec;
 use tumen_model::volume::{HostVolume, VolumeRequest};
 use tumen_model::*;
@@ -265,7 +265,7 @@ fn the_algorithm_packs_or_spreads() {
     other.id = "other".into();
     let (_, _) = run(&mut packed, other.clone());
     let mut spread = packed.clone();
-    spread.config.algorithm = view::Algorithm::Spread;
+    spread.config.algorithm = scheduling::view::Algorithm::Spread;
     run(&mut packed, service(1));
     run(&mut spread, service(1));
     assert_eq!(packed.spread().len(), 1);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::world::*;
 use tumen_model::job::JobSpec;
-use tumen_model::view::Preemption;
+use tumen_model::scheduling::view::Preemption;
 use tumen_model::*;
 
 /// A job with this name, priority and memory.

@@ -4,7 +4,7 @@
 use proptest::prelude::*;
 
 use super::world::*;
-use tumen_model::node::DrainLimit;
+use tumen_model::cluster::node::DrainLimit;
 use tumen_model::*;
 
 #[derive(Clone, Debug)]

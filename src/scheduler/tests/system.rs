@@ -7,8 +7,8 @@ use proptest::prelude::*;
 
 use super::updating::running;
 use super::world::*;
+use tumen_model::cluster::node::DrainLimit;
 use tumen_model::job::{JobSpec, UpdateStrategy};
-use tumen_model::node::DrainLimit;
 use tumen_model::*;
 
 fn sysbatch() -> JobSpec {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::world::*;
 use crate::ScheduleResult;
-use tumen_model::deployment::description;
-use tumen_model::diff::DesiredUpdates;
+use tumen_model::job::diff::DesiredUpdates;
 use tumen_model::job::{Disconnect, JobSpec, ReconcileChoice};
+use tumen_model::scheduling::deployment::description;
 use tumen_model::*;
 
 /// A cluster on which the job `spec` runs and is healthy.

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::{Inputs, ScheduleResult, schedule};
+use tumen_model::cluster::node::{Drain, DrainLimit, DrainSpec, NodeResources};
 use tumen_model::job::JobSpec;
-use tumen_model::node::{Drain, DrainLimit, DrainSpec, NodeResources};
-use tumen_model::plan::PlannedStop;
-use tumen_model::resources::{Amounts, Network, PortRequest};
+use tumen_model::scheduling::plan::PlannedStop;
+use tumen_model::scheduling::resources::{Amounts, Network, PortRequest};
+use tumen_model::scheduling::view::SchedulerConfig;
 use tumen_model::testing;
-use tumen_model::view::SchedulerConfig;
 use tumen_model::volume::VolumeClaim;
 use tumen_model::*;
 

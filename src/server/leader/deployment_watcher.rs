@@ -10,10 +10,10 @@ use std::time::Duration;
 use super::{sleep_until, spawn_essential};
 use crate::Ctx;
 use tumen_env::TaskSet;
-use tumen_model::deployment::{DeploymentGroup, description};
 use tumen_model::job::TaskGroup;
 use tumen_model::operation::PromoteDeployment;
-use tumen_model::plan::DeploymentUpdate;
+use tumen_model::scheduling::deployment::{DeploymentGroup, description};
+use tumen_model::scheduling::plan::DeploymentUpdate;
 use tumen_model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, Deployment, DeploymentId,
     DeploymentStatus, DesiredTransition, EvalTrigger, Evaluation, Index, Job, Timestamp,

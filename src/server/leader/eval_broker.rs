@@ -23,8 +23,8 @@ use super::eval_worker::{self, LeaseEnd};
 use super::{LeaderTasks, sleep_until, spawn, spawn_essential};
 use crate::{Ctx, changed};
 use tumen_env::TaskSet;
+use tumen_model::cluster::workers::WorkerConfig;
 use tumen_model::failpoints::Failpoint;
-use tumen_model::workers::WorkerConfig;
 use tumen_model::{
     ClusterView, EvalId, EvalStatus, EvalTrigger, Evaluation, Index, JobKey, Timestamp,
 };

@@ -11,7 +11,7 @@ use crate::Ctx;
 use crate::leader::gc::RootKeyThresholds;
 use crate::secrets::{self, NewKey};
 use tumen_env::TaskSet;
-use tumen_model::root_key::{RootKeyMeta, RootKeyState};
+use tumen_model::cluster::root_key::{RootKeyMeta, RootKeyState};
 use tumen_model::{Level, Timestamp};
 use tumen_rpc::api::ApiError;
 use tumen_state::variable_command::{ReencryptedItems, RootKeyChange};

@@ -1,4 +1,4 @@
-//! Coordinates the deployments of [multiregion](tumen_model::multiregion) jobs.
+//! Coordinates the deployments of [multiregion](tumen_model::job::multiregion) jobs.
 //!
 //! While there is one, this task polls the progress of the other regions, and then starts, completes or
 //! fails the deployment here. A region that does not respond makes it wait.
@@ -13,9 +13,9 @@ use super::deployment_watcher::{deployment_eval, fail, succeed};
 use super::spawn_essential;
 use crate::Ctx;
 use tumen_env::TaskSet;
-use tumen_model::deployment::description;
-use tumen_model::multiregion::{JobRegion, Progress, Step};
-use tumen_model::plan::DeploymentUpdate;
+use tumen_model::job::multiregion::{JobRegion, Progress, Step};
+use tumen_model::scheduling::deployment::description;
+use tumen_model::scheduling::plan::DeploymentUpdate;
 use tumen_model::{ClusterView, Deployment, DeploymentStatus, EvalStatus, Job, JobKey};
 use tumen_rpc::{Body, Query, Read};
 use tumen_state::{Change, Key, Snapshot, Table};

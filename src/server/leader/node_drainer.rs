@@ -15,7 +15,7 @@ use super::{sleep_until, spawn_essential};
 use crate::Ctx;
 use crate::node_evals::job_evals;
 use tumen_env::TaskSet;
-use tumen_model::node::{Drain, DrainStatus, NodeEvent};
+use tumen_model::cluster::node::{Drain, DrainStatus, NodeEvent};
 use tumen_model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, DesiredTransition, EvalTrigger, Job,
     JobKey, JobType, Node, Timestamp,

@@ -30,8 +30,8 @@ use crate::Ctx;
 use crate::node_evals::node_evals;
 use crate::node_prober::{FailedMembers, GracePeriods, NodeProber, Probe};
 use tumen_env::TaskSet;
+use tumen_model::cluster::node::NodeEvent;
 use tumen_model::failpoints::Failpoint;
-use tumen_model::node::NodeEvent;
 use tumen_model::{
     AllocClientStatus, ClusterView, EvalTrigger, Node, NodeId, NodeStatus, Timestamp,
 };

@@ -180,7 +180,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use tumen_model::plan::PlannedStop;
+    use tumen_model::scheduling::plan::PlannedStop;
     use tumen_model::testing::{alloc, deployment, job, node, uuid};
     use tumen_model::{AllocId, EvalId};
 

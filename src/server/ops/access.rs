@@ -8,17 +8,17 @@ use std::sync::Arc;
 use crate::Ctx;
 use crate::access::Rights;
 use tumen_auth::Acl;
-use tumen_model::access::{PoolCapability, VariableCapability, VolumeCapability};
+use tumen_model::acl::access::{PoolCapability, VariableCapability, VolumeCapability};
+use tumen_model::acl::sign_in::{SignInRead, SignInWrite};
 use tumen_model::acl::{AclRead, AclWrite};
+use tumen_model::cluster::trust;
 use tumen_model::event::{EventObject, Topic};
 use tumen_model::job::JobSpec;
-use tumen_model::multiregion::MultiregionWrite;
+use tumen_model::job::multiregion::MultiregionWrite;
 use tumen_model::namespace::NamespaceWrite;
 use tumen_model::operation::{DeregisterJob, VariableWrite};
-use tumen_model::sign_in::{SignInRead, SignInWrite};
-use tumen_model::trust;
+use tumen_model::scheduling::why::Subject;
 use tumen_model::variable::Items;
-use tumen_model::why::Subject;
 use tumen_model::{
     Access, AllocId, Caller, Capability, ClusterView, DeploymentId, EvalId, JobKey, Namespace,
     NodeId, Purpose, Variable,

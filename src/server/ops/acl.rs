@@ -10,14 +10,15 @@ use super::{CallCtx, sign_in};
 use crate::Ctx;
 use crate::access::policies_of;
 use tumen_auth::policy::Policy;
-use tumen_env::disk::read_all;
-use tumen_model::access::Secret;
+use tumen_env::files::disk::read_all;
+use tumen_model::acl::access::Secret;
 use tumen_model::acl::{
     AclObjects, AclPolicy, AclRead, AclRole, AclToken, AclWrite, OneTimeToken, RoleLink,
     TokenRequest,
 };
-use tumen_model::validation_error::multierror;
-use tumen_model::{Caller, Index, Timestamp, duration};
+use tumen_model::job::validation_error::multierror;
+use tumen_model::text::duration;
+use tumen_model::{Caller, Index, Timestamp};
 use tumen_rpc::api::{ApiError, CallResponse};
 use tumen_state::acl_command::{AclChange, AclGarbage};
 use tumen_state::{Change, ChangeError, ChangeResult, Snapshot};

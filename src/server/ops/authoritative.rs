@@ -1,4 +1,4 @@
-//! Sends the writes of [replicated](tumen_model::replication) objects to the authoritative region.
+//! Sends the writes of [replicated](tumen_model::cluster::replication) objects to the authoritative region.
 
 use std::time::Duration;
 
@@ -6,9 +6,9 @@ use super::CallCtx;
 use crate::Ctx;
 use crate::leader::LeaderTasks;
 use tumen_env::timeout;
+use tumen_model::acl::sign_in::{SignInObjects, SignInWrite};
 use tumen_model::acl::{AclObjects, AclWrite};
 use tumen_model::namespace::NamespaceWrite;
-use tumen_model::sign_in::{SignInObjects, SignInWrite};
 use tumen_model::{Caller, ClusterView};
 use tumen_rpc::api::{ApiError, CallResponse, Op};
 use tumen_state::Snapshot;

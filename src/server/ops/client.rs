@@ -8,7 +8,7 @@ use super::{CallCtx, introduction};
 use crate::Ctx;
 use crate::leader::LeaderTasks;
 use crate::node_evals::node_evals;
-use tumen_model::member_name::{MEMBER_ATTRIBUTE, MemberName, RemovedAgents};
+use tumen_model::cluster::member_name::{MEMBER_ATTRIBUTE, MemberName, RemovedAgents};
 use tumen_model::operation::{NodeCredentials, RegisterServices, SetServices};
 use tumen_model::{
     AllocId, AllocUpdate, ClusterView, EvalTrigger, MemberStatus, Node, NodeId, NodeStatus,

@@ -11,9 +11,10 @@ use uuid::Uuid;
 use crate::{Ctx, secrets};
 use tumen_auth::policy::Policy;
 use tumen_env::tls::{Authority, Lifetime, Names};
-use tumen_model::connect::{CertificateRequest, MeshService, ProxyCertificate, proxy_config};
-use tumen_model::root_key::RootKeyMeta;
-use tumen_model::{ClusterView, Timestamp, glob};
+use tumen_model::cluster::root_key::RootKeyMeta;
+use tumen_model::glob;
+use tumen_model::job::connect::{CertificateRequest, MeshService, ProxyCertificate, proxy_config};
+use tumen_model::{ClusterView, Timestamp};
 use tumen_rpc::api::ApiError;
 use tumen_state::Snapshot;
 
@@ -137,7 +138,7 @@ async fn authority(ctx: &Ctx, key: &RootKeyMeta) -> Result<Option<(Authority, St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tumen_model::root_key::RootKeyState;
+    use tumen_model::cluster::root_key::RootKeyState;
 
     #[test]
     fn a_new_authority_signs_when_all_proxies_know_it() {

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::{CallCtx, stored_eval};
 use crate::leader::deployment_watcher::{self, deployment_eval, stable_version};
-use tumen_model::deployment::description;
 use tumen_model::operation::{PauseDeployment, PromoteDeployment, SetDeploymentHealth};
-use tumen_model::plan::DeploymentUpdate;
+use tumen_model::scheduling::deployment::description;
+use tumen_model::scheduling::plan::DeploymentUpdate;
 use tumen_model::{ClusterView, Deployment, DeploymentId, DeploymentStatus, Evaluation};
 use tumen_rpc::api::{ApiError, CallResponse};
 use tumen_state::{Applied, Change, Snapshot};

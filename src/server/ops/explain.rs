@@ -1,7 +1,7 @@
 //! Explanations: why a job, allocation, evaluation or node is in its current state.
 
 use crate::Ctx;
-use tumen_model::why::{Subject, Why};
+use tumen_model::scheduling::why::{Subject, Why};
 use tumen_scheduler::explain::{ExplainContext, explain};
 use tumen_state::{Key, Snapshot, Table};
 

@@ -10,10 +10,10 @@ use uuid::Uuid;
 
 use crate::identity::{Audience, Claims, encode};
 use crate::{Ctx, secrets};
-use tumen_model::claims::{ExtraClaims, Subject, identified_job};
-use tumen_model::identity::{Identity, PublicKeys, Token, TokenRequest};
-use tumen_model::root_key::RootKey;
-use tumen_model::vault::VaultAccess;
+use tumen_model::acl::claims::{ExtraClaims, Subject, identified_job};
+use tumen_model::acl::identity::{Identity, PublicKeys, Token, TokenRequest};
+use tumen_model::cluster::root_key::RootKey;
+use tumen_model::job::vault::VaultAccess;
 use tumen_model::{ClusterView, Task, Timestamp};
 use tumen_rpc::api::ApiError;
 use tumen_state::Snapshot;

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::{CallCtx, node_identity};
 use crate::identity::{Enforcement, encode, seconds, verified};
 use crate::{Ctx, secrets};
-use tumen_model::identity::{AUDIENCE, IntroductionRequest, Token};
+use tumen_model::acl::identity::{AUDIENCE, IntroductionRequest, Token};
 use tumen_model::{Caller, Node};
 use tumen_rpc::api::ApiError;
 
@@ -31,7 +31,7 @@ pub(super) async fn create(ctx: &Ctx, request: &IntroductionRequest) -> Result<T
     let ttl = match request.ttl {
         Duration::ZERO => config.ttl,
         ttl if ttl > config.ttl_max => {
-            let max = tumen_model::duration::format(config.ttl_max);
+            let max = tumen_model::text::duration::format(config.ttl_max);
             let text = format!("the TTL of an introduction token can be at most {max}");
             return Err(ApiError::BadRequest(text));
         }

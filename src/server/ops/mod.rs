@@ -41,7 +41,7 @@ use super::identity::load_key;
 use super::{Ctx, LeaderTasks, Server};
 use tumen_consensus::ProposeError;
 use tumen_env::timeout;
-use tumen_model::multiregion::MultiregionWrite;
+use tumen_model::job::multiregion::MultiregionWrite;
 use tumen_model::{Caller, EvalId, Evaluation, Index, RequestId};
 use tumen_rpc::api::{Api, ApiError, Call, CallResponse, Op, Query, QueryResponse};
 use tumen_state::{Applied, Change, ChangeResult, Command};

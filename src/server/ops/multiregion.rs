@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 
 use super::job::key_of;
 use super::{CallCtx, deployment, job};
-use tumen_model::multiregion::{JobRegion, MultiregionWrite};
+use tumen_model::job::multiregion::{JobRegion, MultiregionWrite};
 use tumen_model::operation::{DeregisterJob, RegisterJob};
 use tumen_model::{ClusterView, Level};
 use tumen_rpc::api::{ApiError, CallResponse, Op};

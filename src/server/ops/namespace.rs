@@ -3,8 +3,8 @@
 use super::CallCtx;
 use super::job::single_error;
 use tumen_model::job::JobSpec;
+use tumen_model::job::validation_error;
 use tumen_model::namespace::{NamespaceSpec, NamespaceWrite};
-use tumen_model::validation_error;
 use tumen_rpc::api::{ApiError, CallResponse};
 use tumen_state::{Change, Snapshot};
 

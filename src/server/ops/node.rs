@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{CallCtx, stored_evals};
 use crate::node_evals::node_evals;
-use tumen_model::node::{Drain, DrainStatus, NodeEvent};
+use tumen_model::cluster::node::{Drain, DrainStatus, NodeEvent};
 use tumen_model::operation::{DrainNode, SetNodeEligibility};
 use tumen_model::{ClusterView, Eligibility, EvalTrigger, Node, NodeId, NodeStatus};
 use tumen_rpc::api::{ApiError, CallResponse};

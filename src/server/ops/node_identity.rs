@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::identity::{encode, seconds, verified};
 use crate::{Ctx, secrets};
-use tumen_model::identity::{AUDIENCE, DEFAULT, Token};
+use tumen_model::acl::identity::{AUDIENCE, DEFAULT, Token};
 use tumen_model::operation::NodeCredentials;
 use tumen_model::{ClusterView, Jwt, Node, NodeId};
 use tumen_rpc::api::ApiError;

@@ -1,8 +1,8 @@
 //! Node pools.
 
 use super::CallCtx;
-use tumen_model::pool::{self, NodePool};
-use tumen_model::validation_error;
+use tumen_model::cluster::pool::{self, NodePool};
+use tumen_model::job::validation_error;
 use tumen_rpc::api::{ApiError, CallResponse};
 use tumen_state::Change;
 

@@ -18,10 +18,10 @@ use crate::leader::replication::replicated;
 use crate::leader_contact::LEADER_CONTACT_MAX;
 use tumen_env::{timeout, timeout_at};
 use tumen_model::acl::AclObjects;
+use tumen_model::cluster::member_name;
+use tumen_model::cluster::trust::{self, Trust};
 use tumen_model::event::Topic;
 use tumen_model::failpoints::Failpoint;
-use tumen_model::member_name;
-use tumen_model::trust::{self, Trust};
 use tumen_model::variable::directory;
 use tumen_model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, EvalId, Evaluation, Index, Namespace,

@@ -3,8 +3,8 @@
 use super::CallCtx;
 use crate::Ctx;
 use crate::secrets::{self, NewKey};
+use tumen_model::cluster::root_key::RootKeyInfo;
 use tumen_model::operation::{RemoveRootKey, RotateRootKey};
-use tumen_model::root_key::RootKeyInfo;
 use tumen_rpc::api::{ApiError, CallResponse};
 use tumen_state::variable_command::RootKeyChange;
 use tumen_state::{Change, Snapshot};

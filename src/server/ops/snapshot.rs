@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::CallCtx;
 use crate::Ctx;
-use tumen_env::archive::{Archive, Configuration, Meta, Server};
+use tumen_env::files::archive::{Archive, Configuration, Meta, Server};
 use tumen_model::operation::SnapshotChunk;
 use tumen_model::{ClusterView, EvalTrigger, Evaluation, Job, JobStatus};
 use tumen_rpc::api::{ApiError, CallResponse};

@@ -7,7 +7,7 @@ use aes_gcm::aead::{AeadInPlace, KeyInit};
 use aes_gcm::{Aes256Gcm, Nonce, Tag};
 
 use tumen_env::Entropy;
-use tumen_model::root_key::RootKey;
+use tumen_model::cluster::root_key::RootKey;
 use tumen_model::variable::{Items, SealedItems};
 use tumen_model::{Level, Namespace};
 

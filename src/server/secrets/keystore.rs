@@ -8,9 +8,9 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use tumen_env::atomic_file::{self, AtomicFileError, Magic};
+use tumen_env::files::atomic_file::{self, AtomicFileError, Magic};
 use tumen_env::{Disk, Env};
-use tumen_model::root_key::RootKey;
+use tumen_model::cluster::root_key::RootKey;
 use tumen_rpc::RootKeyApi;
 
 const MAGIC: Magic = *b"TRK1";

@@ -11,8 +11,8 @@ use ring::signature::{
 };
 use sha2::Sha256;
 
-use tumen_model::identity::{KeyAlgorithm, PublicKey};
-use tumen_model::root_key::RootKey;
+use tumen_model::acl::identity::{KeyAlgorithm, PublicKey};
+use tumen_model::cluster::root_key::RootKey;
 
 /// Separates this use of a root key from the encryption of variables.
 const PURPOSE: &[u8] = b"tumen workload identities v1";

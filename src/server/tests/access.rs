@@ -4,9 +4,9 @@ mod provider;
 mod sign_in;
 
 use super::*;
-use tumen_model::access::{Secret, TaskCaller};
+use tumen_model::acl::access::{Secret, TaskCaller};
 use tumen_model::acl::*;
-use tumen_model::connect::MeshService;
+use tumen_model::job::connect::MeshService;
 use tumen_model::testing::uuid;
 use tumen_model::variable::Items;
 use tumen_model::{Access, Capability, Purpose};
@@ -131,7 +131,8 @@ async fn the_first_token_is_created_once_or_after_a_reset() {
 
     let disk = &cluster.server.ctx.env.disk;
     disk.create_dir_all(path.parent().unwrap()).await.unwrap();
-    let written = tumen_env::disk::replace(&**disk, &path, format!("{index}\n").into()).await;
+    let written =
+        tumen_env::files::disk::replace(&**disk, &path, format!("{index}\n").into()).await;
     written.unwrap();
     let second = cluster
         .acl(&nobody, AclWrite::Bootstrap(None))

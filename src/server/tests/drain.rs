@@ -1,8 +1,8 @@
 //! Draining nodes: allocations migrate one by one, at the deadline all are stopped.
 
 use super::*;
+use tumen_model::cluster::node::{DrainLimit, DrainSpec, DrainStatus};
 use tumen_model::job::{DiskData, JobType};
-use tumen_model::node::{DrainLimit, DrainSpec, DrainStatus};
 use tumen_model::{Eligibility, Timestamp};
 
 fn drain(n: u128, limit: DrainLimit) -> Op {

@@ -3,8 +3,8 @@
 use super::access::policy;
 use super::*;
 use tumen_model::Jwt;
+use tumen_model::acl::identity::{AUDIENCE, DEFAULT, Identity, IntroductionRequest, TokenRequest};
 use tumen_model::acl::{AclObjects, AclRead, AclWrite, PolicyWorkload};
-use tumen_model::identity::{AUDIENCE, DEFAULT, Identity, IntroductionRequest, TokenRequest};
 use tumen_model::variable::Items;
 
 /// A job whose tasks have these identities: names with their audiences.

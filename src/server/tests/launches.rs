@@ -1,7 +1,7 @@
 //! Jobs that launch others. The simulated clock starts at 2030-01-01T00:00:00Z.
 
 use super::*;
-use tumen_model::parameterized::{Parameterized, PayloadRule};
+use tumen_model::job::parameterized::{Parameterized, PayloadRule};
 use tumen_model::{ChildCounts, JobType, Level, Periodic, Timestamp};
 
 /// 2030-01-01T00:00:00Z, in seconds.

@@ -2,10 +2,10 @@
 
 use super::*;
 use tumen_model::Namespace;
+use tumen_model::cluster::pool::NodePool;
 use tumen_model::namespace::{
     NamespaceCapabilities, NamespaceNodePools, NamespaceSpec, NamespaceWrite,
 };
-use tumen_model::pool::NodePool;
 use tumen_model::variable::Items;
 
 /// A cluster without servers of an older version.

@@ -1,7 +1,7 @@
 //! Nodes and their clients: polling, missed heartbeats, secrets, leadership changes.
 
 use super::*;
-use tumen_model::node::{GOSSIP_TRANSPORT_ATTRIBUTE, GossipTransport};
+use tumen_model::cluster::node::{GOSSIP_TRANSPORT_ATTRIBUTE, GossipTransport};
 
 /// No timer delays the path from registering a job to the response of the client's blocking query.
 #[tokio::test(start_paused = true)]

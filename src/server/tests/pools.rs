@@ -1,7 +1,7 @@
 //! Node pools: created by operators or by the nodes that name them, kept while they are in use.
 
 use super::*;
-use tumen_model::pool::NodePool;
+use tumen_model::cluster::pool::NodePool;
 
 fn gpu() -> NodePool {
     NodePool {

@@ -4,7 +4,7 @@ use super::namespaces::{boot, in_team, put, team};
 use super::*;
 use tumen_model::namespace::{NamespaceSpec, NamespaceWrite};
 use tumen_model::quota::{Quota, QuotaAmounts};
-use tumen_model::why::{Subject, Why};
+use tumen_model::scheduling::why::{Subject, Why};
 
 /// Limits the memory.
 fn quota(memory_mb: i64) -> Op {

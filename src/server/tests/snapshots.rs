@@ -4,7 +4,7 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::*;
-use tumen_env::archive::Archive;
+use tumen_env::files::archive::Archive;
 
 pub(super) async fn save(cluster: &Cluster) -> Archive {
     match cluster.read(Read::Snapshot).await.body {

@@ -2,8 +2,8 @@
 
 use super::drain::{drain_with, until_drained};
 use super::*;
+use tumen_model::cluster::node::DrainLimit;
 use tumen_model::job::JobType;
-use tumen_model::node::DrainLimit;
 use tumen_state::Snapshot;
 
 fn system(kind: JobType) -> Job {

@@ -2,8 +2,8 @@
 
 use super::snapshots::{restore, save};
 use super::*;
-use tumen_model::member_name::REMOVED;
-use tumen_model::trust::{AUTHORITIES, GOSSIP_KEYS, Trust};
+use tumen_model::cluster::member_name::REMOVED;
+use tumen_model::cluster::trust::{AUTHORITIES, GOSSIP_KEYS, Trust};
 use tumen_model::variable::Items;
 
 fn change(path: &str, change: VariableWrite, cas: Option<Index>) -> Op {

@@ -1,7 +1,7 @@
 //! Variables: encrypted in the state, watched one by one.
 
 use super::*;
-use tumen_model::root_key::RootKeyState;
+use tumen_model::cluster::root_key::RootKeyState;
 use tumen_model::variable::Items;
 use tumen_model::{Level, Variable};
 

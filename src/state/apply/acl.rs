@@ -5,8 +5,8 @@ use crate::acl_command::{AclChange, AclGarbage};
 use crate::command::{ChangeError, ChangeResult};
 use crate::key::{Key, Table};
 use tumen_model::Index;
+use tumen_model::acl::sign_in::{AuthMethod, BindingRule, SignInObjects};
 use tumen_model::acl::{AclObjects, AclPolicy, AclRole, AclToken};
-use tumen_model::sign_in::{AuthMethod, BindingRule, SignInObjects};
 
 fn refuse(text: String) -> ApplyResult {
     Err(ChangeError::Acl(text))

@@ -3,9 +3,9 @@
 use super::{ApplyResult, Txn};
 use crate::command::ChangeError;
 use crate::key::Key;
-use tumen_model::deployment::description;
 use tumen_model::operation::{PromoteDeployment, SetDeploymentHealth, SetJobStability};
-use tumen_model::plan::DeploymentUpdate;
+use tumen_model::scheduling::deployment::description;
+use tumen_model::scheduling::plan::DeploymentUpdate;
 use tumen_model::{
     Allocation, Deployment, DeploymentHealth, DeploymentStatus, Evaluation, Job, Timestamp,
 };

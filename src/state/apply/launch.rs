@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::{ApplyResult, Txn};
 use crate::command::{ChangeError, ChangeResult, LaunchPeriodicJob, NewDispatch};
-use tumen_model::child_job::{self, Dispatched};
 use tumen_model::failpoints::Failpoint;
+use tumen_model::job::child_job::{self, Dispatched};
 use tumen_model::{EvalId, EvalTrigger, Evaluation, Job, JobId, JobKey, Timestamp};
 
 const SECOND: i64 = 1_000_000_000;

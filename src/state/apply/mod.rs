@@ -29,9 +29,9 @@ use super::command::{Change, ChangeError, ChangeResult, Command};
 use super::key::{Key, Table};
 use super::tables::Tables;
 use super::tables::job::JobRow;
-use tumen_model::autopilot::AutopilotConfig;
+use tumen_model::cluster::autopilot::AutopilotConfig;
 use tumen_model::operation::SetConfig;
-use tumen_model::view::SchedulerConfig;
+use tumen_model::scheduling::view::SchedulerConfig;
 use tumen_model::{
     Allocation, Deployment, EvalId, EvalStatus, Evaluation, Index, Job, JobKey, JobStatus, JobType,
     Node, Timestamp,

@@ -6,9 +6,9 @@ use super::{ApplyResult, Txn};
 use crate::command::{ChangeError, ChangeResult};
 use crate::key::{Key, Table};
 use crate::tables::quota_class;
+use tumen_model::job::validation_error::multierror;
 use tumen_model::namespace::{NamespaceSpec, NamespaceWrite};
 use tumen_model::quota::Quota;
-use tumen_model::validation_error::multierror;
 use tumen_model::{Allocation, JobStatus, Namespace};
 
 impl Txn<'_> {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::{ApplyResult, Txn};
 use crate::command::{ChangeError, ChangeResult, SetNodeDrain, SetNodeStatus};
+use tumen_model::cluster::node::{GossipTransport, LastDrain, NODE_EVENTS_MAX, NodeEvent};
 use tumen_model::failpoints::Failpoint;
-use tumen_model::node::{GossipTransport, LastDrain, NODE_EVENTS_MAX, NodeEvent};
 use tumen_model::operation::SetNodeEligibility;
 use tumen_model::{
     AllocClientStatus, Allocation, Eligibility, Evaluation, Node, NodeId, NodeStatus,

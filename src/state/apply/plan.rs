@@ -6,7 +6,7 @@ use super::Txn;
 use super::node::mark_unreported;
 use crate::command::ChangeResult;
 use crate::snapshot::Snapshot;
-use tumen_model::plan::{PlanResult, PlannedStop};
+use tumen_model::scheduling::plan::{PlanResult, PlannedStop};
 use tumen_model::verify_plan;
 use tumen_model::{
     AllocClientStatus, AllocDesiredStatus, AllocId, Allocation, Evaluation, Job, Node, Plan,

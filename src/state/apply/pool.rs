@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{ApplyResult, Txn};
 use crate::command::{ChangeError, ChangeResult};
 use crate::key::{Key, Table};
-use tumen_model::pool::{self, NodePool};
+use tumen_model::cluster::pool::{self, NodePool};
 use tumen_model::{Job, JobStatus};
 
 impl Txn<'_> {

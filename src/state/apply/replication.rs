@@ -8,7 +8,7 @@ use crate::acl_command::AclGarbage;
 use crate::command::ChangeResult;
 use crate::key::{Key, Table};
 use tumen_model::Index;
-use tumen_model::replication::Replicated;
+use tumen_model::cluster::replication::Replicated;
 
 impl Txn<'_> {
     pub(super) fn replicate(&mut self, put: &Replicated, delete: &AclGarbage) -> ApplyResult {

@@ -16,8 +16,8 @@ use crate::key::{Key, Table};
 use crate::tables::Tables;
 use crate::tables::restore_upload::RestoreUpload;
 use crate::tables::variable::StoredVariable;
+use tumen_model::cluster::trust;
 use tumen_model::operation::SnapshotChunk;
-use tumen_model::trust;
 use tumen_model::{Allocation, Deployment, Level, Node, NodeStatus};
 
 impl Txn<'_> {

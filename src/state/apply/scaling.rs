@@ -2,9 +2,9 @@
 
 use super::{ApplyResult, Txn};
 use crate::command::{ChangeError, ChangeResult, JobScaling};
+use tumen_model::job::scaling::{EVENTS_MAX, ScalingEvent};
+use tumen_model::job::version_tag::VersionTag;
 use tumen_model::operation::SetVersionTag;
-use tumen_model::scaling::{EVENTS_MAX, ScalingEvent};
-use tumen_model::version_tag::VersionTag;
 
 impl Txn<'_> {
     /// Registers the job with its new count, if there is one, and records the event.

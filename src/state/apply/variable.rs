@@ -5,8 +5,8 @@ use crate::command::{ChangeError, ChangeResult};
 use crate::key::{Key, Table};
 use crate::tables::variable::StoredVariable;
 use crate::variable_command::{ReencryptedItems, RootKeyChange, VariableAction, VariableChange};
+use tumen_model::cluster::root_key::{RootKeyMeta, RootKeyState};
 use tumen_model::failpoints::Failpoint;
-use tumen_model::root_key::{RootKeyMeta, RootKeyState};
 use tumen_model::variable::{SealedItems, VariableLock, directories};
 use tumen_model::{Timestamp, VariableMeta};
 

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use tumen_model::Index;
-use tumen_model::access::Secret;
+use tumen_model::acl::access::Secret;
+use tumen_model::acl::sign_in::{AuthMethod, BindingRule};
 use tumen_model::acl::{AclPolicy, AclRole, AclToken, OneTimeToken};
-use tumen_model::sign_in::{AuthMethod, BindingRule};
 
 /// Everything about access control.
 #[derive(Clone, Default)]

@@ -8,7 +8,7 @@ use imbl::{OrdMap, OrdSet};
 use super::by_age::ByAge;
 use super::{move_count, relink};
 use tumen_model::quota::QuotaAmounts;
-use tumen_model::resources::Amounts;
+use tumen_model::scheduling::resources::Amounts;
 use tumen_model::{
     AllocId, Allocation, DeploymentId, EvalId, Index, JobKey, Namespace, NodeId, NodeUsage,
 };

@@ -8,8 +8,8 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use tumen_model::job::JobSubmission;
+use tumen_model::job::scaling::ScalingEvent;
 use tumen_model::level::Since;
-use tumen_model::scaling::ScalingEvent;
 use tumen_model::volume::VolumeClaim;
 use tumen_model::{ChildCounts, Job, JobKey, SmallMap, Timestamp};
 

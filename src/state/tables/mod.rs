@@ -21,8 +21,8 @@ use imbl::{OrdMap, OrdSet};
 use uuid::Uuid;
 
 use super::key::{Key, Table};
-use tumen_model::autopilot::AutopilotConfig;
-use tumen_model::view::SchedulerConfig;
+use tumen_model::cluster::autopilot::AutopilotConfig;
+use tumen_model::scheduling::view::SchedulerConfig;
 use tumen_model::{Allocation, Index, Level, Namespace, Timestamp};
 
 /// The complete state.

@@ -2,7 +2,7 @@
 
 use imbl::OrdMap;
 
-use tumen_model::pool::NodePool;
+use tumen_model::cluster::pool::NodePool;
 
 /// Node pools by name.
 #[derive(Clone, Default)]

@@ -4,7 +4,7 @@ use imbl::OrdMap;
 use uuid::Uuid;
 
 use tumen_model::Index;
-use tumen_model::root_key::{RootKeyMeta, RootKeyState};
+use tumen_model::cluster::root_key::{RootKeyMeta, RootKeyState};
 
 /// Root keys by id.
 #[derive(Clone, Default)]

@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use super::*;
 use tumen_model::Eligibility;
-use tumen_model::autopilot::AutopilotConfig;
-use tumen_model::node::{Drain, DrainStatus, NodeEvent};
-use tumen_model::pool::NodePool;
-use tumen_model::view::SchedulerConfig;
+use tumen_model::cluster::autopilot::AutopilotConfig;
+use tumen_model::cluster::node::{Drain, DrainStatus, NodeEvent};
+use tumen_model::cluster::pool::NodePool;
+use tumen_model::scheduling::view::SchedulerConfig;
 
 fn event() -> NodeEvent {
     NodeEvent {
@@ -74,8 +74,8 @@ fn changes() -> Vec<Change> {
             drain: Some(Drain {
                 deadline: Timestamp(7),
                 started_at: Timestamp(8),
-                spec: tumen_model::node::DrainSpec {
-                    limit: tumen_model::node::DrainLimit::After(Duration::from_secs(60)),
+                spec: tumen_model::cluster::node::DrainSpec {
+                    limit: tumen_model::cluster::node::DrainLimit::After(Duration::from_secs(60)),
                     ignore_system_jobs: true,
                 },
             }),

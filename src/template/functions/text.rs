@@ -5,7 +5,7 @@ use regex::Regex;
 use super::arguments::{exactly, integer, list, lossy, text, texts};
 use super::{Scope, Table};
 use tumen_gotemplate::{Value, print};
-use tumen_model::go_regex;
+use tumen_model::text::go_regex;
 
 pub(super) const TABLE: Table = &[
     ("indent", |scope, arguments| {

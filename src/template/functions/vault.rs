@@ -6,7 +6,7 @@ use super::arguments::{text, texts};
 use super::{Scope, Table};
 use crate::data::{Data, Dependency, Variable, VaultSecret};
 use tumen_gotemplate::Value;
-use tumen_model::secret::without_folder;
+use tumen_model::job::secret::without_folder;
 
 pub(super) const TABLE: Table = &[("secret", secret), ("secrets", secrets)];
 

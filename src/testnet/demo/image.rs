@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::program::{SELF_EXE, libraries};
-use tumen_env::archive::{dir_header, file_header};
+use tumen_env::files::archive::{dir_header, file_header};
 
 /// Path of the program in the image.
 pub const PROGRAM: &str = "/tumen";

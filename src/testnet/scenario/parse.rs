@@ -10,7 +10,7 @@ use crate::action::{self, TestnetAction};
 use crate::node_signal::NodeSignal;
 use crate::reader::Reader;
 use tumen_env::faults::Link;
-use tumen_model::duration;
+use tumen_model::text::duration;
 
 /// Default timeout of an expectation.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -8,7 +8,8 @@ use maud::{Markup, html};
 use regex::{Regex, RegexBuilder};
 
 use super::lines::When;
-use tumen_model::{Timestamp, duration};
+use tumen_model::Timestamp;
+use tumen_model::text::duration;
 
 /// The longest text to search for, in bytes.
 const TEXT_MAX: usize = 256;

@@ -12,7 +12,7 @@ use super::{
     Action, Command, Field, actions, filter, id_of, is_chosen, paged, passes, task, why::why,
 };
 use super::{Column, PageError, PageRequest, Source, Table, View, bar, body, number, text};
-use tumen_model::why::Subject;
+use tumen_model::scheduling::why::Subject;
 use tumen_model::{AllocId, Allocation, Timestamp};
 use tumen_rpc::Read;
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::format::{ago, counted, facts, utc};
 use super::job::job_link;
 use super::{Action, Command, Field, bar};
-use tumen_model::node::DrainLimit;
+use tumen_model::cluster::node::DrainLimit;
 use tumen_model::{Allocation, Node, Timestamp};
 
 /// So many jobs are named.

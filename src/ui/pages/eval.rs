@@ -8,7 +8,7 @@ use super::format::{ago, badge, facts, link, link_or_none, or_dash};
 use super::job::job_link;
 use super::{Column, PageError, PageRequest, Source, Table, View, body, number, text};
 use super::{filter, id_of, is_chosen, paged, passes, why::why};
-use tumen_model::why::Subject;
+use tumen_model::scheduling::why::Subject;
 use tumen_model::{AllocMetric, EvalId, EvalStatus, Evaluation, Timestamp};
 use tumen_rpc::Read;
 

@@ -11,7 +11,7 @@ use super::{
 };
 use super::{filter, is_chosen, job_actions, paged, passes, why::why};
 use tumen_dto::page::{RUN, decoded};
-use tumen_model::why::Subject;
+use tumen_model::scheduling::why::Subject;
 use tumen_model::{Deployment, Job, JobKey, Namespace, Timestamp};
 use tumen_rpc::Read;
 use tumen_rpc::api::{GroupSummary, JobSummary, ListedJob};

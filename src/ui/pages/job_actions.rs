@@ -10,7 +10,7 @@ use super::{Action, Column, Command, Field, Table, actions, job, terminal, text}
 use crate::command::quoted;
 use crate::field::pointer_part;
 use tumen_dto::job as dto;
-use tumen_model::parameterized::PayloadRule;
+use tumen_model::job::parameterized::PayloadRule;
 use tumen_model::{Allocation, Job, JobKey, Parameterized};
 use tumen_rpc::api::JobSummary;
 

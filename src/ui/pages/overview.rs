@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use super::format::mib;
 use super::problems::{self, Facts};
 use super::{PageError, Source, View, bar, body};
-use tumen_model::resources::Amounts;
+use tumen_model::scheduling::resources::Amounts;
 use tumen_model::{AllocClientStatus, Allocation, JobStatus, MemberStatus, Node, NodeStatus};
 use tumen_rpc::api::{ListedJob, RaftView};
 use tumen_rpc::{ApiError, Body, Read};

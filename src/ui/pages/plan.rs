@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::format::counted;
 use super::why;
-use tumen_model::why::Placement;
+use tumen_model::scheduling::why::Placement;
 
 /// The kinds of changes, by their keys in the response.
 const CHANGES: [(&str, &str); 7] = [

@@ -12,8 +12,8 @@ use super::{
     passes, text,
 };
 use tumen_dto::page::encoded;
-use tumen_model::address::join_host_port;
-use tumen_model::connect::MeshService;
+use tumen_model::job::connect::MeshService;
+use tumen_model::text::address::join_host_port;
 use tumen_model::traffic::{Direction, PeerCounts};
 use tumen_model::{JobKey, Namespace, ServiceRegistration};
 use tumen_proxy::routes::Routes;

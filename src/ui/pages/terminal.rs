@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use super::format::encoded;
 use super::{PageError, Source, View, alloc};
-use tumen_model::connect::PROXY_DRIVER;
+use tumen_model::job::connect::PROXY_DRIVER;
 use tumen_model::{Allocation, TaskPhase};
 
 /// `/ui/terminal/<allocation>`. Nothing runs before a click, so a link starts nothing.

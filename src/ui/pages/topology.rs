@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use super::format::{client_link, series};
 use super::job::job_link;
 use super::{PageError, PageRequest, Source, View, body, node, paged};
-use tumen_model::resources::Amounts;
+use tumen_model::scheduling::resources::Amounts;
 use tumen_model::{Allocation, JobKey, Node, NodeStatus};
 use tumen_rpc::Read;
 

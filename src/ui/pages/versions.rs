@@ -11,8 +11,8 @@ use super::job_actions::{command, target};
 use super::{
     Action, Column, PageError, PageRequest, Source, Table, View, actions, body, job, text,
 };
-use tumen_model::diff::{self, DiffKind, FieldDiff, ObjectDiff};
 use tumen_model::job::JobSubmission;
+use tumen_model::job::diff::{self, DiffKind, FieldDiff, ObjectDiff};
 use tumen_model::{Job, JobKey};
 use tumen_rpc::Read;
 

@@ -5,7 +5,9 @@ use maud::{Markup, html};
 use super::format::{ago, client_link, link};
 use super::{PageError, Source};
 use tumen_model::Timestamp;
-use tumen_model::why::{AllocWhy, GroupWhy, NearMiss, Placement, Step, Subject, Verdict, WhyKind};
+use tumen_model::scheduling::why::{
+    AllocWhy, GroupWhy, NearMiss, Placement, Step, Subject, Verdict, WhyKind,
+};
 
 /// The explanation of `subject`; one sentence if there is no problem. `None` if it does not exist.
 pub(super) async fn why(source: &Source, subject: Subject) -> Result<Option<Markup>, PageError> {

@@ -118,7 +118,7 @@ fn an_open_cluster_becomes_a_secure_one() {
         // Without its certificate, an agent is refused.
         cluster.power_cut("c1").await;
         node_is(cluster, "c1", NodeStatus::Down).await;
-        let data = tumen_env::alloc_fs::RootedPath::new("/data/tls", "").unwrap();
+        let data = tumen_env::files::alloc_fs::RootedPath::new("/data/tls", "").unwrap();
         let machine = cluster.machine_mut("c1");
         machine.env.files.remove_all(&data).await.unwrap();
         for key in ["secure", "join_token"] {

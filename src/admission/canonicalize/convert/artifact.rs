@@ -3,7 +3,7 @@
 use super::text;
 use crate::canonicalize::{Diagnostics, ScopeRef};
 use crate::draft::{ArtifactDraft, TaskDraft};
-use tumen_model::artifact::{Artifact, Mode};
+use tumen_model::job::artifact::{Artifact, Mode};
 
 pub(super) fn artifacts(
     task: &TaskDraft,

@@ -3,8 +3,8 @@
 use super::{duration, text};
 use crate::canonicalize::{Diagnostics, ScopeRef};
 use crate::draft::{IdentityDraft, TaskDraft};
-use tumen_model::identity::{AUDIENCE, DEFAULT, Identity};
-use tumen_model::template::ChangeMode;
+use tumen_model::acl::identity::{AUDIENCE, DEFAULT, Identity};
+use tumen_model::job::template::ChangeMode;
 
 const NAME_MAX: usize = 128;
 

@@ -6,8 +6,8 @@ use base64::engine::general_purpose::STANDARD;
 use super::{ScopeRef, text};
 use crate::canonicalize::Diagnostics;
 use crate::draft::JobDraft;
-use tumen_model::parameterized::{Dispatch, Parameterized, PayloadRule};
-use tumen_model::periodic::Periodic;
+use tumen_model::job::parameterized::{Dispatch, Parameterized, PayloadRule};
+use tumen_model::job::periodic::Periodic;
 
 /// The schedule of a periodic job.
 pub(super) fn periodic(job: &JobDraft, diag: &mut Diagnostics) -> Option<Periodic> {

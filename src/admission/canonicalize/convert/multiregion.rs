@@ -3,7 +3,7 @@
 use super::{each, text, whole};
 use crate::canonicalize::{Diagnostics, ScopeRef};
 use crate::draft::MultiregionDraft;
-use tumen_model::multiregion::{JobRegion, Multiregion, OnFailure};
+use tumen_model::job::multiregion::{JobRegion, Multiregion, OnFailure};
 
 pub(super) fn multiregion(draft: &MultiregionDraft, diag: &mut Diagnostics) -> Multiregion {
     let at = ScopeRef::JOB;

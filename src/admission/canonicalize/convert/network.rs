@@ -3,11 +3,11 @@
 use super::{affinities, constraints, each, text, whole};
 use crate::canonicalize::{Diagnostics, ScopeRef};
 use crate::draft::{DeviceDraft, DnsDraft, NetworkDraft, NumaDraft, PortDraft, TaskDraft};
-use tumen_model::cores::NumaAffinity;
-use tumen_model::device::DeviceRequest;
-use tumen_model::driver_config::DriverConfig;
-use tumen_model::resources::{CniRequest, Dns, Network, PortRequest, Resources};
-use tumen_model::value::ConfigValue;
+use tumen_model::cluster::cores::NumaAffinity;
+use tumen_model::cluster::device::DeviceRequest;
+use tumen_model::job::driver_config::DriverConfig;
+use tumen_model::job::value::ConfigValue;
+use tumen_model::scheduling::resources::{CniRequest, Dns, Network, PortRequest, Resources};
 
 /// The network of a group, or of a task in the syntax before 0.12. Ports keep the API's order:
 /// fixed ones first.

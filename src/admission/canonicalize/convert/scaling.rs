@@ -3,8 +3,8 @@
 use super::{ScopeRef, whole};
 use crate::canonicalize::Diagnostics;
 use crate::draft::GroupDraft;
-use tumen_model::scaling::ScalingPolicy;
-use tumen_model::value::ConfigValue;
+use tumen_model::job::scaling::ScalingPolicy;
+use tumen_model::job::value::ConfigValue;
 
 /// The scaling policy; `count` is the group's.
 pub(super) fn policy(

@@ -6,7 +6,7 @@ use super::text;
 use crate::canonicalize::{Diagnostics, ScopeRef};
 use crate::draft::{SecretDraft, TaskDraft};
 use tumen_model::ConfigValue;
-use tumen_model::secret::{Provider, Secret};
+use tumen_model::job::secret::{Provider, Secret};
 
 const NAME_MAX: usize = 128;
 

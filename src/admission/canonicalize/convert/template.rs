@@ -3,7 +3,7 @@
 use super::{ScopeRef, duration, each, text};
 use crate::canonicalize::Diagnostics;
 use crate::draft::{ChangeScriptDraft, TaskDraft, TemplateDraft, WaitDraft};
-use tumen_model::template::{ChangeMode, ChangeScript, Template, TemplateWait};
+use tumen_model::job::template::{ChangeMode, ChangeScript, Template, TemplateWait};
 
 pub(super) fn templates(
     task: &TaskDraft,

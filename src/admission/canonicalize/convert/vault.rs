@@ -3,8 +3,8 @@
 use super::text;
 use crate::canonicalize::{Diagnostics, ScopeRef};
 use crate::draft::TaskDraft;
-use tumen_model::template::ChangeMode;
-use tumen_model::vault::{DEFAULT_CLUSTER, VaultAccess};
+use tumen_model::job::template::ChangeMode;
+use tumen_model::job::vault::{DEFAULT_CLUSTER, VaultAccess};
 
 pub(super) fn vault(
     task: &TaskDraft,

@@ -17,7 +17,7 @@ use crate::error::{CommandError, CommandResult, ErrorContext, OK};
 use crate::http_client::{ApiError, Client, Response, Stream};
 use crate::values;
 use agents::{Agent, AgentFlags};
-use tumen_env::archive::pack_files;
+use tumen_env::files::archive::pack_files;
 
 /// What is read once: the files, and the paths of the API. None of it has environment variables, the
 /// contents of variables, or the output of tasks.

@@ -7,7 +7,7 @@ use crate::jobfile::{self, JobFile, JobFileFlags};
 use tumen_admission::canonicalize::CanonicalDefaults;
 use tumen_dto::convert;
 use tumen_dto::jobs::{JobValidateRequest, JobValidateResponse};
-use tumen_model::validation_error;
+use tumen_model::job::validation_error;
 
 /// Check a job file
 ///

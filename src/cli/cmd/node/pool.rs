@@ -14,7 +14,7 @@ use crate::output::{Pairs, section, table};
 use crate::spec_file::{self, string};
 use tumen_dto::jobs::JobListStub;
 use tumen_dto::node::{NodeListStub, NodePool};
-use tumen_model::duration;
+use tumen_model::text::duration;
 
 const EXAMPLE: &str = include_str!("pool.nomad.hcl");
 

@@ -6,7 +6,7 @@ use crate::context::Ctx;
 use crate::error::{CommandError, CommandResult, ErrorContext, OK};
 use crate::values;
 use tumen_dto::node::Node;
-use tumen_model::member_name::MEMBER_ATTRIBUTE;
+use tumen_model::cluster::member_name::MEMBER_ATTRIBUTE;
 
 /// Drain a node and take it out of the cluster for good
 ///

@@ -8,7 +8,7 @@ use crate::error::{CommandError, CommandResult, OK};
 use crate::values;
 use tumen_env::faults::Link;
 use tumen_env::real::RealEntropy;
-use tumen_model::duration;
+use tumen_model::text::duration;
 use tumen_testnet::Starter;
 use tumen_testnet::action::{self, ActionError, ActionRunner, TestnetAction, parse_percentage};
 use tumen_testnet::faults::FaultError;

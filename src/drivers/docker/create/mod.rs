@@ -23,8 +23,8 @@ use super::labels;
 use super::node_bridge::NodeBridge;
 use super::options::{DockerOptions, EngineKind};
 use crate::{NodeFacts, TaskSpec};
-use tumen_model::cores;
-use tumen_model::driver_config::{DeviceConfig, DockerConfig};
+use tumen_model::cluster::cores;
+use tumen_model::job::driver_config::{DeviceConfig, DockerConfig};
 
 const MB: i64 = 1 << 20;
 /// The range of CPU shares that the kernel accepts.

@@ -10,7 +10,7 @@ use bollard::models::{
 
 use super::{CreateRequest, map, some};
 use crate::TaskVolume;
-use tumen_model::driver_config::{MountConfig, MountKind};
+use tumen_model::job::driver_config::{MountConfig, MountKind};
 use tumen_model::volume::Propagation;
 
 impl CreateRequest<'_> {

@@ -3,8 +3,8 @@
 use super::*;
 use crate::testing::{self, facts};
 use crate::{SharedNetwork, TaskPort, TaskVolume};
-use tumen_model::driver_config::DriverConfig;
-use tumen_model::resources::Dns;
+use tumen_model::job::driver_config::DriverConfig;
+use tumen_model::scheduling::resources::Dns;
 use tumen_model::volume::{Propagation, VolumeMount};
 
 fn build(

@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 
 use super::*;
 use crate::http_server::{self, host_of};
-use tumen_env::http1;
+use tumen_env::net::http1;
 
 const ALL: &str = "traefik.http.routers.web.rule=PathPrefix(`/`)";
 pub(super) const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";

@@ -7,9 +7,9 @@ use serde_json::json;
 use crate::{Ctx, identity, secrets};
 use tumen_auth::assertion::{SigningKey, thumbprint};
 use tumen_auth::jwt;
-use tumen_env::disk::read_all;
-use tumen_model::client_assertion::{AssertionKey, ClientAssertion, PrivateKey};
-use tumen_model::sign_in::AuthConfig;
+use tumen_env::files::disk::read_all;
+use tumen_model::acl::client_assertion::{AssertionKey, ClientAssertion, PrivateKey};
+use tumen_model::acl::sign_in::AuthConfig;
 use tumen_rpc::api::ApiError;
 
 /// How long a token is valid, in seconds.

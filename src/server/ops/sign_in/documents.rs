@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::Ctx;
-use tumen_env::fetch::{Fetch, Trust};
+use tumen_env::net::fetch::{Fetch, Trust};
 use tumen_rpc::api::ApiError;
 
 /// How long a document is used.

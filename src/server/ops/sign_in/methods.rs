@@ -10,10 +10,11 @@ use tumen_auth::claims::Attributes;
 use tumen_auth::jwt::Algorithm;
 use tumen_auth::{jwk, name_template};
 use tumen_env::tls;
-use tumen_model::client_assertion::ClientAssertion;
-use tumen_model::sign_in::{AuthConfig, AuthKind, AuthMethod, AuthMethodRequest, REDACTED};
-use tumen_model::validation_error::multierror;
-use tumen_model::{Index, duration};
+use tumen_model::Index;
+use tumen_model::acl::client_assertion::ClientAssertion;
+use tumen_model::acl::sign_in::{AuthConfig, AuthKind, AuthMethod, AuthMethodRequest, REDACTED};
+use tumen_model::job::validation_error::multierror;
+use tumen_model::text::duration;
 use tumen_rpc::api::ApiError;
 use tumen_state::Snapshot;
 

@@ -19,10 +19,10 @@ use uuid::Uuid;
 use super::verify::{Provider, id_token};
 use super::{assertion, bad_request};
 use crate::{Ctx, secrets};
-use tumen_env::fetch::{Fetch, Trust};
+use tumen_env::net::fetch::{Fetch, Trust};
 use tumen_model::Timestamp;
-use tumen_model::root_key::RootKey;
-use tumen_model::sign_in::{AuthConfig, OidcAnswer, OidcRequest};
+use tumen_model::acl::sign_in::{AuthConfig, OidcAnswer, OidcRequest};
+use tumen_model::cluster::root_key::RootKey;
 use tumen_rpc::api::ApiError;
 
 /// How long a user may take to sign in at the provider, in nanoseconds.

@@ -6,8 +6,8 @@ use tumen_auth::claims::Attributes;
 use tumen_auth::name_template;
 use tumen_model::Index;
 use tumen_model::acl::RoleLink;
-use tumen_model::sign_in::{AuthMethod, BindKind, BindingRule, BindingRuleRequest};
-use tumen_model::validation_error::multierror;
+use tumen_model::acl::sign_in::{AuthMethod, BindKind, BindingRule, BindingRuleRequest};
+use tumen_model::job::validation_error::multierror;
 use tumen_rpc::api::ApiError;
 use tumen_state::Snapshot;
 

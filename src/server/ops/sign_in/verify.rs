@@ -8,7 +8,7 @@ use crate::Ctx;
 use tumen_auth::claims::{self, Expected};
 use tumen_auth::jwk::{self, PublicKey};
 use tumen_auth::jwt::{Algorithm, Jwt, JwtError};
-use tumen_model::sign_in::AuthConfig;
+use tumen_model::acl::sign_in::AuthConfig;
 use tumen_rpc::api::ApiError;
 
 /// What a provider says about itself at `.well-known/openid-configuration`.

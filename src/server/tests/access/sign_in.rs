@@ -8,7 +8,7 @@ use url::Url;
 use super::provider::{self, Provider};
 use super::*;
 use tumen_auth::testing::Issuer;
-use tumen_model::sign_in::*;
+use tumen_model::acl::sign_in::*;
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -8,7 +8,7 @@ use jiff::tz::TimeZone;
 use super::arguments::{exactly, text, texts};
 use super::{Scope, Table, number, time};
 use tumen_gotemplate::Value;
-use tumen_model::duration;
+use tumen_model::text::duration;
 use tumen_model::time::Timestamp;
 
 const SECOND: i64 = 1_000_000_000;

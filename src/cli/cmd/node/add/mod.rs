@@ -18,7 +18,7 @@ use tumen_dto::node::NodeListStub;
 use tumen_dto::operator::RaftConfiguration;
 use tumen_dto::time::DurationString;
 use tumen_model::JoinToken;
-use tumen_model::member_name::MEMBER_ATTRIBUTE;
+use tumen_model::cluster::member_name::MEMBER_ATTRIBUTE;
 
 const CHECK: &str = include_str!("check.sh");
 const INSTALL: &str = include_str!("install.sh");

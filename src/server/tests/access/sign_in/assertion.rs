@@ -5,7 +5,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 
 use super::*;
 use crate::identity;
-use tumen_model::client_assertion::{AssertionKey, ClientAssertion, PrivateKey};
+use tumen_model::acl::client_assertion::{AssertionKey, ClientAssertion, PrivateKey};
 
 const REDIRECT: &str = "http://localhost:4649/oidc/callback";
 

@@ -1,0 +1,203 @@
+//! Gives an allocation the data of the one that it replaces (`ephemeral_disk`).
+//!
+//! The data are the directories `alloc/data` and each task's `local`. On the same node they are
+//! moved. From another node they are [copied](copy) once the old allocation has ended. The new one
+//! starts without them if they are lost: with its node, or because that has deleted them.
+
+mod copy;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::runner::ClientContext;
+use copy::{Copier, CopyError};
+use tumen_env::files::alloc_fs::{FsError, RootedPath};
+use tumen_model::error_chain;
+use tumen_model::{AllocClientStatus, AllocId, Allocation, Index, Node, NodeStatus, TaskGroup};
+use tumen_rpc::api::{ApiError, Body, Query, Read};
+
+/// How long one question about the old allocation waits for a change.
+const POLL_WAIT: Duration = Duration::from_secs(60);
+/// The pause before another attempt to reach a server or the old node.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Brings the data of a replaced allocation.
+pub(crate) struct DataMove {
+    context: ClientContext,
+    alloc: Arc<Allocation>,
+    /// Tells what it waits for.
+    progress: watch::Sender<String>,
+}
+
+/// Where the data of an allocation on another node is.
+enum Source {
+    Node(Arc<Node>),
+    Lost(String),
+}
+
+impl DataMove {
+    pub(crate) fn new(
+        context: ClientContext,
+        alloc: Arc<Allocation>,
+        progress: watch::Sender<String>,
+    ) -> Self {
+        Self {
+            context,
+            alloc,
+            progress,
+        }
+    }
+
+    /// Returns when the data is here, or cannot come any more: what became of it, for the events of
+    /// the tasks. The replaced allocation has ended if it was on this node.
+    pub(crate) async fn run(self) -> Option<String> {
+        let group = self.alloc.task_group()?;
+        let previous = self.alloc.previous.filter(|_| group.disk_data.is_kept())?;
+        let dirs = data_dirs(group);
+        match self.move_here(previous, &dirs).await {
+            Ok(true) => Some(format!("Moved the data of allocation {}", previous.short())),
+            Err(error) => Some(format!(
+                "Could not move the data of allocation {}: {}",
+                previous.short(),
+                error_chain(&error)
+            )),
+            Ok(false) if group.disk_data.migrate => Some(self.fetch(previous, &dirs).await),
+            Ok(false) => None,
+        }
+    }
+
+    /// Moves the data of an allocation on this node; `false` if it was on another one.
+    async fn move_here(&self, previous: AllocId, dirs: &[String]) -> Result<bool, FsError> {
+        let (fs, root) = (&*self.context.fs, &self.context.alloc_dir);
+        let at = |alloc: AllocId, dir: &str| RootedPath::new(root, &format!("{alloc}/{dir}"));
+        if fs.stat(&at(previous, "")?).await.is_err() {
+            return Ok(false);
+        }
+        for dir in dirs {
+            let (from, to) = (at(previous, dir)?, at(self.alloc.id, dir)?);
+            if fs.stat(&from).await.is_err() {
+                continue; // the group had no such task, or the data has been moved before
+            }
+            let above = dir.split('/').next().unwrap_or_default();
+            fs.create_dir_all(&at(self.alloc.id, "")?, 0o700).await?;
+            fs.create_dir_all(&at(self.alloc.id, above)?, 0o700).await?;
+            fs.rename(&from, &to).await?;
+        }
+        Ok(true)
+    }
+
+    /// Copies the data from another node.
+    async fn fetch(&self, previous: AllocId, dirs: &[String]) -> String {
+        let short = previous.short();
+        loop {
+            let node = match self.source(previous).await {
+                Source::Node(node) => node,
+                Source::Lost(why) => {
+                    self.discard(dirs).await;
+                    return format!("Started without the data of allocation {short}: {why}");
+                }
+            };
+            let copier = Copier {
+                context: &self.context,
+                from: previous,
+                from_node: &node,
+                to: self.alloc.id,
+                progress: &self.progress,
+            };
+            match copier.copy(dirs).await {
+                Ok(bytes) => {
+                    let (mb, name) = (bytes.div_ceil(1 << 20), &node.name);
+                    return format!(
+                        "Copied {mb} MB of data from allocation {short} on node {name}"
+                    );
+                }
+                Err(CopyError::Unreachable(why)) => {
+                    tracing::info!(
+                        target: "client.disk_data", alloc_id = %self.alloc.id, from = %previous, %why,
+                        "could not copy data from another node yet"
+                    );
+                    self.context.env.clock.sleep(RETRY_PAUSE).await;
+                }
+                Err(CopyError::Failed(why)) => {
+                    self.discard(dirs).await;
+                    return format!("Started without the data of allocation {short}: {why}");
+                }
+            }
+        }
+    }
+
+    /// Waits until the replaced allocation has ended, and returns its node.
+    async fn source(&self, previous: AllocId) -> Source {
+        let mut index = 0;
+        loop {
+            let (alloc, next) = match self.read(Read::Alloc(previous), index).await {
+                Ok((Body::Alloc(Some(alloc)), next)) => (alloc, next),
+                Ok(_) => return Source::Lost("it does not exist any more".to_string()),
+                Err(_) => {
+                    self.context.env.clock.sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+            };
+            let name = &alloc.node_name;
+            let lost = || Source::Lost(format!("node {name} was lost"));
+            match alloc.client_status {
+                AllocClientStatus::Lost | AllocClientStatus::Unknown => return lost(),
+                AllocClientStatus::Complete | AllocClientStatus::Failed => {
+                    return match self.read(Read::Node(alloc.node_id), 0).await {
+                        Ok((Body::Node(Some(node)), _)) if node.status != NodeStatus::Down => {
+                            Source::Node(node)
+                        }
+                        Ok(_) => lost(),
+                        Err(_) => continue,
+                    };
+                }
+                AllocClientStatus::Pending | AllocClientStatus::Running => {
+                    self.progress.send_replace(format!(
+                        "Waiting until allocation {} on node {name} has ended, for its data",
+                        previous.short()
+                    ));
+                    index = next;
+                }
+            }
+        }
+    }
+
+    async fn read(&self, read: Read, min_index: Index) -> Result<(Body, Index), ApiError> {
+        let query = Query {
+            min_index,
+            wait: POLL_WAIT,
+            ..Query::now(read)
+        };
+        let response = self.context.api.read(query).await?;
+        Ok((response.body, response.index))
+    }
+
+    /// Removes an incomplete copy.
+    async fn discard(&self, dirs: &[String]) {
+        for dir in dirs {
+            let path = format!("{}/{dir}", self.alloc.id);
+            if let Ok(path) = RootedPath::new(&self.context.alloc_dir, &path)
+                && let Err(error) = self.context.fs.remove_all(&path).await
+            {
+                tracing::warn!(
+                    target: "client.disk_data", error = &error as &dyn std::error::Error,
+                    "could not remove an incomplete copy"
+                );
+            }
+        }
+    }
+}
+
+/// The directories with the data, relative to the allocation's.
+fn data_dirs(group: &TaskGroup) -> Vec<String> {
+    let tasks = group
+        .tasks
+        .iter()
+        .map(|task| format!("{}/local", task.name));
+    ["alloc/data".to_string()]
+        .into_iter()
+        .chain(tasks)
+        .collect()
+}

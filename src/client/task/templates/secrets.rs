@@ -1,0 +1,143 @@
+//! Reads the `secret` blocks of a task: the items of variables, for `${secret.NAME.ITEM}`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, pending, select_all};
+
+use super::source::{TaskReads, WatchedValue, nomad_name};
+use super::{SILENCE_MAX, report};
+use tumen_drivers::EventSink;
+use tumen_drivers::task_env::TaskEnv;
+use tumen_env::{Clock, timeout};
+use tumen_model::job::secret::{Provider, Secret, without_folder};
+use tumen_template::{Data, Dependency};
+
+/// The items by their names in the task: `secret.NAME.ITEM`.
+pub(crate) type SecretValues = BTreeMap<String, String>;
+
+/// Where the secrets of a task come from.
+pub(crate) struct SecretSource<'a> {
+    pub(crate) clock: &'a dyn Clock,
+    pub(crate) cluster: &'a TaskReads,
+    /// That of the job.
+    pub(crate) namespace: &'a str,
+    /// For references in paths.
+    pub(crate) env: &'a TaskEnv,
+}
+
+/// A secret with the variables that may hold it, the first choice first.
+struct Wanted<'a> {
+    secret: &'a Secret,
+    places: Vec<(Dependency, WatchedValue)>,
+}
+
+impl SecretSource<'_> {
+    /// Reads the current values. Waits for variables that do not exist, which `events` then name.
+    pub(crate) async fn read(
+        &self,
+        secrets: &[Secret],
+        events: Option<&EventSink>,
+    ) -> SecretValues {
+        let mut wanted: Vec<Wanted<'_>> = secrets.iter().map(|s| self.watch(s)).collect();
+        let (mut reported, mut silent) = (BTreeSet::new(), false);
+        loop {
+            let mut values = SecretValues::new();
+            // With whether it is known not to exist.
+            let mut missing = BTreeSet::new();
+            for wanted in &mut wanted {
+                match wanted.items() {
+                    Ok(items) => values.extend(items),
+                    Err(unknown) => missing.extend([unknown]),
+                }
+            }
+            if missing.is_empty() {
+                return values;
+            }
+            let named = missing
+                .into_iter()
+                .filter(|(_, is_known)| *is_known || silent);
+            let named: BTreeSet<String> = named.map(|(name, _)| name).collect();
+            if let Some(events) = events.filter(|_| !named.is_empty() && named != reported) {
+                report(&named, events);
+                reported = named;
+            }
+            let changed = select_all(wanted.iter_mut().flat_map(Wanted::changes));
+            silent = timeout(self.clock, SILENCE_MAX, changed).await.is_err();
+        }
+    }
+
+    fn watch<'a>(&self, secret: &'a Secret) -> Wanted<'a> {
+        let path = self.env.interpolate(&secret.path);
+        let path = path.trim_matches('/');
+        let other = match secret.provider {
+            Provider::Nomad => None,
+            Provider::Vault if self.cluster.vault.is_some() => {
+                let stored = Dependency::VaultSecret {
+                    path: path.to_string(),
+                    parameters: Vec::new(),
+                };
+                let watched = self.cluster.watch(stored.clone());
+                let places = vec![(stored, watched)];
+                return Wanted { secret, places };
+            }
+            Provider::Vault => without_folder(path, "data"),
+        };
+        let paths = [Some(path.to_string()), other].into_iter().flatten();
+        let places = paths.map(|path| {
+            let namespace = secret.namespace().unwrap_or(self.namespace).to_string();
+            let variable = Dependency::Variable { namespace, path };
+            let watched = self.cluster.watch(variable.clone());
+            (variable, watched)
+        });
+        Wanted {
+            secret,
+            places: places.collect(),
+        }
+    }
+}
+
+impl Wanted<'_> {
+    fn changes(&mut self) -> impl Iterator<Item = BoxFuture<'_, ()>> {
+        let places = self.places.iter_mut();
+        places.map(|(_, watched)| {
+            let changed = async move {
+                if watched.value.changed().await.is_err() {
+                    // The client is shutting down.
+                    pending::<()>().await;
+                }
+            };
+            changed.boxed()
+        })
+    }
+
+    /// The items of the first variable that exists; else the name of the first choice, and whether
+    /// it is known not to exist.
+    fn items(&mut self) -> Result<SecretValues, (String, bool)> {
+        let mut is_known = true;
+        let named = |items: BTreeMap<String, String>| {
+            let name = |item| format!("secret.{}.{item}", self.secret.name);
+            let items = items.into_iter().map(|(item, value)| (name(item), value));
+            items.collect::<SecretValues>()
+        };
+        let mut problem = None;
+        for (_, watched) in &mut self.places {
+            let value: Option<Arc<Data>> = watched.value.borrow_and_update().clone();
+            match value.as_deref() {
+                Some(Data::Variable(Some(variable))) => return Ok(named(variable.items.clone())),
+                Some(Data::Secret(Some(secret))) => return Ok(named(secret.items())),
+                Some(Data::Failed(reason)) => problem = Some(reason.clone()),
+                Some(_) => {}
+                None => {
+                    is_known = false;
+                    break;
+                }
+            }
+        }
+        let name = self.places.first().map(|(key, _)| nomad_name(key));
+        let name = name.unwrap_or_default();
+        let name = problem.map_or(name.clone(), |problem| format!("{name}: {problem}"));
+        Err((name, is_known))
+    }
+}

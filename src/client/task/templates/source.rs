@@ -1,0 +1,357 @@
+//! Reads the values of templates from the servers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
+use crate::Identity;
+use crate::task::vault::{Vault, VaultSession};
+use tumen_env::{Env, TaskSet, tls};
+use tumen_model::acl::access::TaskCaller;
+use tumen_model::acl::identity::TokenRequest;
+use tumen_model::failpoints::Failpoint;
+use tumen_model::job::connect::{CertificateRequest, PROXY_SUFFIX, ProxyIdentity};
+use tumen_model::{AllocId, Caller, Index, Node, ServiceRegistration, Timestamp, VariableMeta};
+use tumen_rpc::api::{Api, ApiError, Body, Query, Read};
+use tumen_rpc::watch_cache::{Source, WatchCache, Watched};
+use tumen_template::{Data, Dependency, Instance, NodeInfo, ServiceSummary, Variable};
+
+/// How long one read waits for a change.
+const READ_WAIT: Duration = Duration::from_secs(300);
+
+/// The shortest time between two requests for the token or the certificate of a task.
+const TOKEN_PAUSE: Duration = Duration::from_secs(1);
+
+/// A value, and the task that reads it. `None`: all tasks may read the same, so they share it.
+pub(super) type ValueKey = (Option<Arc<TaskCaller>>, Dependency);
+/// The values that templates on this node read.
+pub(crate) type ClusterValues = WatchCache<ValueKey, Arc<Data>>;
+pub(super) type WatchedValue = Watched<ValueKey, Arc<Data>>;
+
+/// The values of the cluster that one task reads.
+#[derive(Clone)]
+pub(crate) struct TaskReads {
+    pub(crate) values: ClusterValues,
+    /// The task, if its rights count.
+    pub(crate) caller: Option<Arc<TaskCaller>>,
+    /// Its access to Vault, if it has one.
+    pub(crate) vault: Option<Arc<VaultSession>>,
+}
+
+impl TaskReads {
+    pub(super) fn watch(&self, key: Dependency) -> WatchedValue {
+        let caller = match &self.vault {
+            Some(vault) if key.is_in_vault() => Some(vault.task().clone()),
+            // Read once for the whole node.
+            _ if key == Dependency::Proxies => None,
+            _ => self.caller.clone(),
+        };
+        self.values.watch((caller, key))
+    }
+}
+
+/// The values of the cluster behind `api`, for the node with this identity. Their reads run in
+/// `tasks`.
+pub(crate) fn cluster_values(
+    env: &Env,
+    api: &Arc<dyn Api>,
+    node: Identity,
+    vault: Option<Arc<Vault>>,
+    tasks: &TaskSet,
+) -> ClusterValues {
+    let cluster = Cluster {
+        vault,
+        env: env.clone(),
+        api: api.clone(),
+        node,
+    };
+    WatchCache::new(
+        "template value",
+        env.clone(),
+        Arc::new(cluster),
+        tasks.clone(),
+    )
+}
+
+struct Cluster {
+    vault: Option<Arc<Vault>>,
+    env: Env,
+    api: Arc<dyn Api>,
+    node: Identity,
+}
+
+impl Source<ValueKey, Arc<Data>> for Cluster {
+    fn read<'a>(
+        &'a self,
+        (task, key): &'a ValueKey,
+        min_index: Index,
+    ) -> BoxFuture<'a, Option<(Index, Arc<Data>)>> {
+        async move {
+            if let Dependency::Token {
+                alloc,
+                task,
+                identity,
+            } = key
+            {
+                let request = TokenRequest {
+                    node: self.node.id,
+                    secret: self.node.secret,
+                    alloc: *alloc,
+                    task: task.clone(),
+                    identity: identity.clone(),
+                };
+                return self.token(request, min_index).await;
+            }
+            if let Dependency::Certificate { alloc, task } = key {
+                return self.certificate(*alloc, task, min_index).await;
+            }
+            if key.is_in_vault() {
+                let session = self.vault.as_ref()?.known_session(task.as_ref()?)?;
+                return session.read(key, min_index).await;
+            }
+            let query = Query {
+                // An answer of one server alone may be older than one that was rendered.
+                stale: Failpoint::StaleTemplate.is_active(),
+                min_index,
+                wait: READ_WAIT,
+                caller: match task {
+                    Some(task) => Caller::Task(Box::new((**task).clone())),
+                    None => Caller::Anonymous,
+                },
+                ..Query::now(read_of(key)?)
+            };
+            let response = match self.api.read(query).await {
+                Ok(response) => response,
+                Err(ApiError::Denied) => {
+                    let task = task.as_ref().map(|reader| (reader.alloc, &reader.task));
+                    tracing::warn!(
+                        target: "client.templates", value = %key, ?task,
+                        "no policy permits a task to read a value: its template waits"
+                    );
+                    return None;
+                }
+                Err(error) => {
+                    tracing::debug!(
+                        target: "client.templates", value = %key, %error,
+                        "could not read a value from the servers"
+                    );
+                    return None;
+                }
+            };
+            Some((response.index, Arc::new(value_of(key, response.body)?)))
+        }
+        .boxed()
+    }
+}
+
+impl Cluster {
+    /// Reads a token when it is time for a new one. Its index is that time in seconds.
+    async fn token(&self, request: TokenRequest, renew_at: Index) -> Option<(Index, Arc<Data>)> {
+        self.wait_until(renew_at).await;
+        let response = self.api.read(Query::now(Read::Token(request))).await;
+        let (renew_at, text) = match response.map(|response| response.body) {
+            Ok(Body::Token(Some(token))) => (seconds(token.renew_at), Some(token.text)),
+            Ok(Body::Token(None)) => (0, None),
+            Ok(_) => return None,
+            Err(error) => {
+                tracing::debug!(target: "client.templates", %error, "no token from the servers");
+                return None;
+            }
+        };
+        Some((self.not_at_once(renew_at), Arc::new(Data::Token(text))))
+    }
+
+    /// Gets a certificate for a new key of a proxy when it is time for one; indexes are as above.
+    async fn certificate(
+        &self,
+        alloc: AllocId,
+        task: &str,
+        renew_at: Index,
+    ) -> Option<(Index, Arc<Data>)> {
+        self.wait_until(renew_at).await;
+        let (signing_request, key) = tls::signing_request().ok()?;
+        let request = CertificateRequest {
+            node: self.node.id,
+            secret: self.node.secret,
+            alloc,
+            task: task.to_string(),
+            signing_request,
+        };
+        let response = self.api.read(Query::now(Read::ProxyCertificate(request)));
+        let (renew_at, identity) = match response.await.map(|response| response.body) {
+            Ok(Body::ProxyCertificate(Some(new))) => {
+                let identity = ProxyIdentity {
+                    certificate: new.certificate,
+                    key,
+                    authorities: new.authorities,
+                };
+                (seconds(new.renew_at), Some(identity))
+            }
+            Ok(Body::ProxyCertificate(None)) => (0, None),
+            Ok(_) => return None,
+            Err(error) => {
+                tracing::debug!(
+                    target: "client.templates", %error, "no certificate from the servers"
+                );
+                return None;
+            }
+        };
+        let data = Data::Certificate(identity);
+        Some((self.not_at_once(renew_at), Arc::new(data)))
+    }
+
+    async fn wait_until(&self, at: Index) {
+        let now = seconds(Timestamp(self.env.clock.wall()));
+        let early = Duration::from_secs(at.saturating_sub(now));
+        self.env.clock.sleep(early).await;
+    }
+
+    fn not_at_once(&self, renew_at: Index) -> Index {
+        let now = seconds(Timestamp(self.env.clock.wall()));
+        renew_at.max(now + TOKEN_PAUSE.as_secs())
+    }
+}
+
+fn seconds(time: Timestamp) -> Index {
+    u64::try_from(time.0 / 1_000_000_000).unwrap_or(0)
+}
+
+fn read_of(key: &Dependency) -> Option<Read> {
+    let all = |namespace: &str| (namespace != "*").then(|| namespace.into());
+    Some(match key {
+        Dependency::Variable { namespace, path } => Read::Variable {
+            namespace: namespace.as_str().into(),
+            path: path.clone(),
+        },
+        Dependency::Variables { namespace, prefix } => Read::Variables {
+            namespace: all(namespace),
+            prefix: prefix.clone(),
+        },
+        Dependency::Service { namespace, name } => Read::Service {
+            namespace: namespace.as_str().into(),
+            name: name.clone(),
+        },
+        Dependency::Services { namespace } => Read::Services {
+            namespace: all(namespace),
+        },
+        Dependency::Nodes => Read::Nodes,
+        Dependency::Proxies => Read::Services { namespace: None },
+        Dependency::Sources(service) => Read::Sources(service.clone()),
+        // The renderer reads files, and the others have requests of their own.
+        Dependency::File { .. }
+        | Dependency::Token { .. }
+        | Dependency::Certificate { .. }
+        | Dependency::VaultToken
+        | Dependency::VaultSecret { .. }
+        | Dependency::VaultNames { .. } => return None,
+    })
+}
+
+/// Nomad's name of a value, which its events show.
+pub(super) fn nomad_name(key: &Dependency) -> String {
+    match key {
+        Dependency::Variable { namespace, path } => {
+            format!("nomad.var.block({path}@{namespace}.global)")
+        }
+        Dependency::Variables { namespace, prefix } => {
+            format!("nomad.var.list({prefix}@{namespace}.global)")
+        }
+        Dependency::Service { name, .. } => format!("nomad.service({name})"),
+        Dependency::Services { .. } => "nomad.services".to_string(),
+        Dependency::Nodes => "catalog.nodes".to_string(),
+        Dependency::File { path } => format!("file({path})"),
+        Dependency::Token { identity, .. } => format!("identity({identity})"),
+        Dependency::Certificate { task, .. } => format!("connect.certificate({task})"),
+        Dependency::Sources(service) => format!("connect.intentions({})", service.name),
+        Dependency::Proxies => "connect.proxies".to_string(),
+        Dependency::VaultToken => "vault.token".to_string(),
+        Dependency::VaultSecret { path, .. } => format!("vault.read({path})"),
+        Dependency::VaultNames { path } => format!("vault.list({path})"),
+    }
+}
+
+/// The name of a missing value, with the reason if there is one, and whether an answer is known.
+pub(super) fn unknown(key: &Dependency, data: Option<&Data>) -> (String, bool) {
+    let name = nomad_name(key);
+    match data {
+        Some(Data::Failed(reason)) => (format!("{name}: {reason}"), true),
+        data => (name, data.is_some()),
+    }
+}
+
+fn value_of(key: &Dependency, body: Body) -> Option<Data> {
+    Some(match (key, body) {
+        (_, Body::Variable(found)) => Data::Variable(found.map(|found| Variable {
+            items: found.items.0.clone(),
+            ..variable(&found.meta)
+        })),
+        (_, Body::Variables(found)) => Data::Variables(found.iter().map(variable).collect()),
+        (Dependency::Services { .. }, Body::Services(found)) => Data::Services(summaries(found)),
+        (Dependency::Proxies, Body::Services(found)) => {
+            let proxies = found
+                .into_iter()
+                .filter(|one| one.name.ends_with(PROXY_SUFFIX));
+            Data::Service(proxies.map(instance).collect())
+        }
+        (_, Body::Services(found)) => Data::Service(found.into_iter().map(instance).collect()),
+        (_, Body::Sources(found)) => Data::Sources(found),
+        (_, Body::Nodes(found)) => Data::Nodes(found.iter().map(|n| node(n)).collect()),
+        _ => return None,
+    })
+}
+
+fn variable(of: &VariableMeta) -> Variable {
+    Variable {
+        namespace: of.namespace.to_string(),
+        path: of.path.clone(),
+        items: BTreeMap::new(),
+        create_index: of.create_index,
+        modify_index: of.modify_index,
+        create_time: of.create_time,
+        modify_time: of.modify_time,
+    }
+}
+
+fn summaries(services: Vec<ServiceRegistration>) -> Vec<ServiceSummary> {
+    let mut tags: BTreeMap<(String, String), BTreeSet<String>> = BTreeMap::new();
+    for service in services {
+        let name = (service.namespace.to_string(), service.name);
+        tags.entry(name).or_default().extend(service.tags);
+    }
+    let summary = |((namespace, name), tags): (_, BTreeSet<String>)| ServiceSummary {
+        name,
+        namespace,
+        tags: tags.into_iter().collect(),
+    };
+    tags.into_iter().map(summary).collect()
+}
+
+fn instance(of: ServiceRegistration) -> Instance {
+    Instance {
+        id: of.id,
+        name: of.name,
+        namespace: of.namespace.to_string(),
+        address: of.address,
+        port: of.port,
+        tags: of.tags,
+        meta: of.meta,
+        job_id: of.job_id.to_string(),
+        alloc_id: of.alloc_id.to_string(),
+        node_id: of.node_id.to_string(),
+        datacenter: of.datacenter,
+        status: of.health.as_str().to_string(),
+    }
+}
+
+fn node(of: &Node) -> NodeInfo {
+    NodeInfo {
+        id: of.id.to_string(),
+        name: of.name.clone(),
+        address: of.host_ip.clone(),
+        datacenter: of.datacenter.clone(),
+        meta: of.meta.clone(),
+    }
+}
