@@ -1,4 +1,4 @@
-# A job written for Consul and Vault. It runs without them: docs/from-consul-and-vault.md
+# A job written for Consul and Vault. It runs without them: docs/guides/from-consul-and-vault.md
 job "sessions" {
   group "redis" {
     network {

@@ -1,4 +1,4 @@
-# A database with a password, a configuration file and a place for its data: see docs/first-job.md.
+# A database with a password, a configuration file and a place for its data: see docs/guides/first-job.md.
 job "notes" {
   group "db" {
     network {

@@ -1,5 +1,5 @@
 # Reads a password from Vault. The agents need the block of vault.agent.hcl, and Vault the settings
-# that docs/vault.md describes.
+# that docs/guides/vault.md describes.
 job "vault" {
   type = "batch"
 
