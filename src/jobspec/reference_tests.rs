@@ -1,4 +1,4 @@
-//! Checks the page `docs/job-specification.md`. To determine what is supported, it parses and
+//! Checks the page `docs/reference/job-specification.md`. To determine what is supported, it parses and
 //! canonicalizes a job with each argument and block.
 
 use std::collections::BTreeMap;
@@ -357,5 +357,8 @@ fn driver_options() -> String {
 
 #[test]
 fn the_reference_page_has_every_block_and_option() {
-    check("job-specification.md", &(blocks() + &driver_options()));
+    check(
+        "reference/job-specification.md",
+        &(blocks() + &driver_options()),
+    );
 }

@@ -443,7 +443,7 @@ fn functions_respect_the_budget() {
 /// Every row of the documentation's tables is an example, and every function has one.
 #[test]
 fn the_documentation_shows_every_function() {
-    let page = include_str!("../../docs/template-functions.md");
+    let page = include_str!("../../docs/reference/template-functions.md");
     let mut shown = std::collections::BTreeSet::new();
     let mut wrong = Vec::new();
     for row in page.lines().filter(|line| line.starts_with("| `")) {

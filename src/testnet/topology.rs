@@ -1,6 +1,6 @@
 //! The topology of a testnet, from flags or from a file.
 //!
-//! `docs/testnet.md` documents the file. All errors are reported together, with their lines and
+//! `docs/guides/testnet.md` documents the file. All errors are reported together, with their lines and
 //! suggested keys.
 
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
 //! Tests an agent with other people's clients, and with requests that were recorded from Nomad's own
-//! commands. `docs/clients.md` says what the clients need; a test without it says that it was skipped.
+//! commands. `docs/reference/api-clients.md` says what the clients need; a test without it says that it was skipped.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/from-consul-and-vault.md` with sample exports.
+//! Runs the commands of `docs/guides/from-consul-and-vault.md` with sample exports.
 
 use crate::support::*;
 
@@ -26,7 +26,7 @@ fn keys_and_secrets_are_copied_into_variables() {
         return;
     }
     let agent = Agent::start();
-    let page = include_str!("../../docs/from-consul-and-vault.md");
+    let page = include_str!("../../docs/guides/from-consul-and-vault.md");
     let commands = commands_of(page);
     assert_eq!(commands.len(), 2);
     for command in commands {

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/first-job.md`.
+//! Runs the commands of `docs/guides/first-job.md`.
 
 use crate::support::*;
 
@@ -8,7 +8,7 @@ fn the_first_job_has_a_secret_data_and_a_backup() {
         return;
     }
     let agent = Agent::start();
-    let page = include_str!("../../docs/first-job.md");
+    let page = include_str!("../../docs/guides/first-job.md");
     let commands = commands_of(page);
     let [start, prepare, run, back_up, change] = commands[..] else {
         panic!("{commands:?}");

@@ -214,7 +214,7 @@ fn every_request_needs_the_documented_right() {
         .map(|(n, (name, rules))| (name.clone(), token(&agent, &format!("right-{n}"), rules)))
         .collect();
     let management = agent.ok(&["acl", "token", "self", "-t", "{{.SecretID}}"]);
-    let api = include_str!("../../docs/http-api.md");
+    let api = include_str!("../../docs/reference/http-api.md");
     let (supported, _) = api.split_once("## Not supported").unwrap();
     let mut rows = String::new();
     for request in requests(supported) {
@@ -245,7 +245,10 @@ fn every_request_needs_the_documented_right() {
         assert!(permitted(&agent, request, management.trim()), "{request:?}");
         rows.push_str(&format!("| `{} {}` | {needed} |\n", request.0, request.1));
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/access-rights.md");
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/docs/reference/acl-capabilities.md"
+    );
     let page = std::fs::read_to_string(path).unwrap();
     let (head, _) = page.split_once("|---|---|\n").unwrap();
     let expected = format!("{head}|---|---|\n{rows}");
@@ -257,10 +260,10 @@ fn every_request_needs_the_documented_right() {
     assert!(changed.is_empty(), "{changed:#?}");
 }
 
-/// The commands of `docs/access-control.md`.
+/// The commands of `docs/guides/access-control.md`.
 #[test]
 fn the_documented_commands_work() {
-    let page = include_str!("../../docs/access-control.md");
+    let page = include_str!("../../docs/guides/access-control.md");
     let mut blocks = page.split("\n```").skip(1).step_by(2);
     let script: String = blocks
         .by_ref()

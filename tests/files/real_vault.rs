@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::agent::Agent;
 use crate::vault_program::Vault;
 
-/// The blocks of `docs/vault.md` after those that start the programs: the settings of Vault, a
+/// The blocks of `docs/guides/vault.md` after those that start the programs: the settings of Vault, a
 /// secret, and a job that reads it.
 const SETTINGS: std::ops::Range<usize> = 2..4;
 const JOB: std::ops::Range<usize> = 4..5;

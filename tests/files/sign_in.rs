@@ -218,10 +218,10 @@ fn guessing_tokens_is_slowed_down() {
     agent.ok(&["job", "status", &valid]);
 }
 
-/// The settings of `docs/sign-in.md`.
+/// The settings of `docs/guides/single-sign-on.md`.
 #[test]
 fn the_documented_settings_are_accepted() {
-    let page = include_str!("../../docs/sign-in.md");
+    let page = include_str!("../../docs/guides/single-sign-on.md");
     let blocks = page.split("\n```").skip(1).step_by(2);
     let script: String = blocks.filter(|block| block.contains("<<END")).collect();
     let agent = Agent::with_access_control();

@@ -97,9 +97,9 @@ impl Vault {
         agent
     }
 
-    /// Runs blocks of commands of `docs/vault.md`, with these addresses in place of the usual ones.
+    /// Runs blocks of commands of `docs/guides/vault.md`, with these addresses in place of the usual ones.
     pub fn run_documented(&self, agent: &Agent, blocks: std::ops::Range<usize>) -> String {
-        let page = include_str!("../../docs/vault.md");
+        let page = include_str!("../../docs/guides/vault.md");
         let all = page.split("\n```").skip(1).step_by(2);
         let script: String = all.skip(blocks.start).take(blocks.len()).collect();
         assert!(!script.is_empty(), "{blocks:?}");

@@ -1,4 +1,4 @@
-//! Tests the commands that inject and remove faults, as `docs/testnet-faults.md` describes them.
+//! Tests the commands that inject and remove faults, as `docs/guides/testnet-faults.md` describes them.
 
 use std::fs;
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! Tests the procedures in `docs/operations.md`: snapshots, and recovery from the loss of two
+//! Tests the procedures in `docs/guides/operations.md`: snapshots, and recovery from the loss of two
 //! servers out of three.
 
 use std::fs;

@@ -123,7 +123,7 @@ fn an_upgrade_of_the_clients_first_affects_neither_requests_nor_tasks() {
     upgrade_all(["c1", "c2", "s3", "s2", "s1"]);
 }
 
-/// Restarts a node with another program, as `docs/operations.md` describes.
+/// Restarts a node with another program, as `docs/guides/operations.md` describes.
 fn restart(cluster: &mut Cluster, node: &str, program: &Path) {
     cluster.nets.program = program.to_owned();
     cluster.nets.run(&format!("testnet restart {node}")).ok();

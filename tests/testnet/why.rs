@@ -1,4 +1,4 @@
-//! Checks that the output in `docs/why.md` matches the program's.
+//! Checks that the output in `docs/guides/why.md` matches the program's.
 
 use std::fs;
 
@@ -57,7 +57,7 @@ fn the_output_in_the_docs_matches() {
     // The delay is longer than the test.
     run("loop", "restart {\n delay = \"10m\"\n }", fails);
 
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/why.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guides/why.md");
     let page = fs::read_to_string(path).unwrap();
     let shown = shown(&page);
     assert_eq!(shown.len(), 3, "{shown:?}");

@@ -68,7 +68,7 @@ fn damaged_agent_files_are_handled() {
 /// The samples are the examples of the documentation, one template a line.
 #[test]
 fn damaged_templates_are_handled() {
-    let page = samples(&["docs"], "template-functions.md").remove(0);
+    let page = samples(&["docs/reference"], "template-functions.md").remove(0);
     let lines = page.split(|byte| *byte == b'\n').map(<[u8]>::to_vec);
     let examples: Vec<_> = lines.filter(|line| line.starts_with(b"| `")).collect();
     feed("templates", 5_000, &examples, garbage::template);

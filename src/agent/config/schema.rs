@@ -187,7 +187,7 @@ mod tests {
         assert_eq!(support("foo"), None);
     }
 
-    /// The page `docs/configuration.md`: a table per top-level block.
+    /// The page `docs/reference/configuration.md`: a table per top-level block.
     #[test]
     fn the_reference_page_has_every_key() {
         let mut page = String::new();
@@ -220,7 +220,7 @@ mod tests {
             };
             page += &row(&[&names.collect::<Vec<_>>().join(", "), &text]);
         }
-        check("configuration.md", &page);
+        check("reference/configuration.md", &page);
     }
 
     #[test]

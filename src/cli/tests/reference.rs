@@ -1,4 +1,4 @@
-//! Tests that `docs/commands.md` matches the commands.
+//! Tests that `docs/reference/commands.md` matches the commands.
 
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
@@ -117,5 +117,5 @@ fn the_reference_page_has_every_command() {
             None => page += &description,
         }
     }
-    check("commands.md", &page);
+    check("reference/commands.md", &page);
 }

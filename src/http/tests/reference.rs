@@ -1,10 +1,10 @@
-//! Checks that `docs/http-api.md` lists exactly the routes that exist.
+//! Checks that `docs/reference/http-api.md` lists exactly the routes that exist.
 
 use std::collections::BTreeSet;
 
 use super::fake::{ALLOC, DEPLOYMENT, EVAL, NODE, Server, cluster};
 
-const PAGE: &str = include_str!("../../../docs/http-api.md");
+const PAGE: &str = include_str!("../../../docs/reference/http-api.md");
 
 /// The methods and paths in the tables of `part`.
 fn requests(part: &str) -> Vec<(&str, &str)> {

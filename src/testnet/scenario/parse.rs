@@ -1,4 +1,4 @@
-//! Parses scenario files. `docs/testnet-faults.md` documents them.
+//! Parses scenario files. `docs/guides/testnet-faults.md` documents them.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -71,7 +71,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     (
         "enable_debug",
         Supported(
-            "Lets everybody read [profiles and data of the host](debugging.md) where access is not controlled. Default `false`; `true` with `dev`.",
+            "Lets everybody read [profiles and data of the host](../guides/debugging.md) where access is not controlled. Default `false`; `true` with `dev`.",
         ),
     ),
     (
@@ -188,7 +188,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     (
         "acl.enabled",
         Supported(
-            "Whether requests need a token: see [access control](access-control.md). Default `false`.",
+            "Whether requests need a token: see [access control](../guides/access-control.md). Default `false`.",
         ),
     ),
     (

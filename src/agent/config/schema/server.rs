@@ -174,7 +174,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     (
         "server.authoritative_region",
         Supported(
-            "With `acl.enabled`, the [region](regions.md) from which global tokens, policies, namespaces and node pools are copied. Default: the own one.",
+            "With `acl.enabled`, the [region](../guides/regions.md) from which global tokens, policies, namespaces and node pools are copied. Default: the own one.",
         ),
     ),
     (

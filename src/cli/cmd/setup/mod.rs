@@ -19,32 +19,32 @@ const INSTEAD_OF_CONSUL: [[&str; 3]; 6] = [
     [
         "Services and checks",
         "tumen service list",
-        "from-consul-and-vault.md",
+        "guides/from-consul-and-vault.md",
     ],
     [
         "NAME.service.consul",
         "DNS on port 8600 of every client",
-        "service-names.md",
+        "guides/service-discovery.md",
     ],
     [
         "Keys and values",
         "tumen var put",
-        "from-consul-and-vault.md",
+        "guides/from-consul-and-vault.md",
     ],
     [
         "Service mesh",
         "`connect` blocks, with built-in proxies",
-        "service-mesh.md",
+        "guides/service-mesh.md",
     ],
     [
         "Routes for Traefik and Fabio",
         "`ingress` in the `client` block",
-        "ingress.md",
+        "guides/ingress.md",
     ],
     [
         "Finding servers",
         "retry_join in `server_join`",
-        "installation.md",
+        "guides/installation.md",
     ],
 ];
 
