@@ -23,6 +23,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::{BoxFuture, Either};
 use openraft_rt::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 use tokio::{task::futures::TaskLocalFuture, time};
@@ -140,11 +141,13 @@ impl AsyncRuntime for Tokio {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
+        // Boxed, so that tokio's task machinery is compiled once for each type of output.
+        let future: BoxFuture<'static, T::Output> = Box::pin(future);
         let future = tumen_env::telemetry::task_list::listed("openraft".into(), future);
-        match SLOWDOWN.try_with(Clone::clone) {
-            Ok(slowdown) => process::start(slowdown.scope(future)),
-            Err(_) => process::start(future),
-        }
+        process::start(match SLOWDOWN.try_with(Clone::clone) {
+            Ok(slowdown) => Either::Left(slowdown.scope(future)),
+            Err(_) => Either::Right(future),
+        })
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

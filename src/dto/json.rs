@@ -79,18 +79,19 @@ struct Lenient<'a> {
     path: Path<'a>,
 }
 
-impl Lenient<'_> {
-    /// Runs `visit` and adds the path to an error that has none.
-    fn located<T>(
-        path: Path<'_>,
-        visit: impl FnOnce() -> Result<T, ReadError>,
-    ) -> Result<T, ReadError> {
-        visit().map_err(|mut error| {
-            if error.path.is_empty() {
-                error.path = path.to_string();
-            }
-            error
-        })
+impl Path<'_> {
+    /// Adds this path to an error that has none.
+    fn locate<T>(self, mut result: Result<T, ReadError>) -> Result<T, ReadError> {
+        if let Err(error) = &mut result {
+            self.add_to(error);
+        }
+        result
+    }
+
+    fn add_to(self, error: &mut ReadError) {
+        if error.path.is_empty() {
+            error.path = self.to_string();
+        }
     }
 }
 
@@ -99,7 +100,7 @@ impl<'de> Deserializer<'de> for Lenient<'_> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
         let path = self.path;
-        Self::located(path, || match self.value {
+        path.locate(match self.value {
             Value::Null => visitor.visit_unit(),
             Value::Bool(value) => visitor.visit_bool(value),
             Value::Number(number) => match (number.as_u64(), number.as_i64()) {
@@ -142,12 +143,12 @@ impl<'de> Deserializer<'de> for Lenient<'_> {
         let path = self.path;
         match self.value {
             Value::Null => visitor.visit_map(LenientMap::new(Map::new(), path)),
-            Value::Object(entries) => Self::located(path, || {
-                visitor.visit_map(LenientMap::new(rename(entries, fields), path))
-            }),
-            Value::Array(_) => Self::located(path, || {
-                Err(serde::de::Error::invalid_type(Unexpected::Seq, &visitor))
-            }),
+            Value::Object(entries) => {
+                path.locate({ visitor.visit_map(LenientMap::new(rename(entries, fields), path)) })
+            }
+            Value::Array(_) => {
+                path.locate({ Err(serde::de::Error::invalid_type(Unexpected::Seq, &visitor)) })
+            }
             value => Lenient { value, path }.deserialize_any(visitor),
         }
     }
@@ -158,7 +159,7 @@ impl<'de> Deserializer<'de> for Lenient<'_> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, ReadError> {
-        Self::located(self.path, || {
+        self.path.locate({
             self.value
                 .deserialize_enum(name, variants, visitor)
                 .map_err(serde::de::Error::custom)
@@ -212,7 +213,8 @@ impl<'de> SeqAccess<'de> for LenientSeq<'_> {
         };
         let path = Path::Item(&self.path, self.next);
         self.next += 1;
-        Lenient::located(path, || seed.deserialize(Lenient { value, path })).map(Some)
+        path.locate(seed.deserialize(Lenient { value, path }))
+            .map(Some)
     }
 }
 
@@ -251,7 +253,7 @@ impl<'de> MapAccess<'de> for LenientMap<'_> {
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, ReadError> {
         let (key, value) = self.value.take().unwrap_or_default();
         let path = Path::Key(&self.path, &key);
-        Lenient::located(path, || seed.deserialize(Lenient { value, path }))
+        path.locate(seed.deserialize(Lenient { value, path }))
     }
 }
 

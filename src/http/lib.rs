@@ -39,6 +39,7 @@ mod origin;
 mod page;
 mod page_form;
 mod params;
+mod pretty_json;
 mod regions;
 mod respond;
 mod response_budget;

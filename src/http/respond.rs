@@ -6,13 +6,12 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use serde::Serialize;
-use serde_json::Value;
-use serde_json::ser::PrettyFormatter;
 
 use tumen_rpc::QueryResponse;
 
 use super::error::HttpError;
 use super::kept_json::Kept;
+use crate::pretty_json::indent;
 
 const INDEX: HeaderName = HeaderName::from_static("x-nomad-index");
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-nomad-knownleader");
@@ -79,7 +78,7 @@ pub(crate) fn json<T: Serialize>(
     meta: Option<Meta>,
     pretty: bool,
 ) -> Result<Response, HttpError> {
-    written(encode(value, pretty).map(Bytes::from), meta)
+    written(serde_json::to_vec(value).map(Bytes::from), meta, pretty)
 }
 
 /// A response with JSON that is kept; `pretty` as in [`json`], `gzip`: whether the client accepts
@@ -90,15 +89,10 @@ pub(crate) fn kept_json(
     pretty: bool,
     gzip: bool,
 ) -> Result<Response, HttpError> {
-    if pretty {
-        let value = kept.and_then(|kept| serde_json::from_slice::<Value>(kept.json()));
-        let indented = value.and_then(|value| encode(&value, true));
-        return written(indented.map(Bytes::from), Some(meta));
+    if pretty || !gzip {
+        return written(kept.map(|kept| kept.json().clone()), Some(meta), pretty);
     }
-    if !gzip {
-        return written(kept.map(|kept| kept.json().clone()), Some(meta));
-    }
-    let mut response = written(kept.map(|kept| kept.gzip().clone()), Some(meta))?;
+    let mut response = written(kept.map(|kept| kept.gzip().clone()), Some(meta), false)?;
     let gzip = HeaderValue::from_static("gzip");
     response
         .headers_mut()
@@ -106,26 +100,19 @@ pub(crate) fn kept_json(
     Ok(response)
 }
 
-fn written(json: serde_json::Result<Bytes>, meta: Option<Meta>) -> Result<Response, HttpError> {
+fn written(
+    json: serde_json::Result<Bytes>,
+    meta: Option<Meta>,
+    pretty: bool,
+) -> Result<Response, HttpError> {
     let json =
         json.map_err(|e| HttpError::failed(format!("could not write the response as JSON: {e}")))?;
+    let json = if pretty { indent(&json).into() } else { json };
     let mut response = content("application/json", Body::from(json));
     if let Some(meta) = meta {
         meta.write(response.headers_mut());
     }
     Ok(response)
-}
-
-fn encode<T: Serialize>(value: &T, pretty: bool) -> serde_json::Result<Vec<u8>> {
-    if !pretty {
-        return serde_json::to_vec(value);
-    }
-    let mut out = Vec::new();
-    let mut writer =
-        serde_json::Serializer::with_formatter(&mut out, PrettyFormatter::with_indent(b"    "));
-    value.serialize(&mut writer)?;
-    out.push(b'\n');
-    Ok(out)
 }
 
 /// A response with status 200 and no body.

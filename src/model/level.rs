@@ -146,7 +146,9 @@ impl Level {
             omits: true,
             ..CURRENT.get()
         });
-        scope.result(postcard::to_stdvec(value))
+        let mut out = Vec::new();
+        scope.result(postcard::to_extend(value, Appender(&mut out)).map(drop))?;
+        Ok(out)
     }
 
     /// Decodes a value from the start of `bytes`; returns the remaining bytes, too.

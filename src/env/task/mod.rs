@@ -14,7 +14,7 @@ pub(crate) mod runtime;
 
 use std::{any::Any, borrow::Cow, future::Future, panic::AssertUnwindSafe};
 
-use futures_util::{FutureExt, TryFutureExt};
+use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
 use tokio::task::JoinHandle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -107,7 +107,7 @@ pub fn spawn<T: Send + 'static>(
     future: impl Future<Output = T> + Send + 'static,
 ) -> Task<T> {
     let name = name.into();
-    let handle = start(catch_panics(name.clone(), future));
+    let handle = start(catch_panics(name.clone(), Box::pin(future)));
     Task {
         name,
         token,
@@ -123,7 +123,15 @@ pub fn spawn_essential<T: Send + 'static>(
     process: CancellationToken,
     future: impl Future<Output = T> + Send + 'static,
 ) -> Task<T> {
-    let name = name.into();
+    spawn_essential_boxed(name.into(), token, process, Box::pin(future))
+}
+
+fn spawn_essential_boxed<T: Send + 'static>(
+    name: Name,
+    token: CancellationToken,
+    process: CancellationToken,
+    future: BoxFuture<'static, T>,
+) -> Task<T> {
     let guarded = {
         let name = name.clone();
         catch_panics(name.clone(), future).inspect_err(move |_| {
@@ -143,7 +151,15 @@ pub async fn blocking<T: Send + 'static>(
     name: impl Into<Name>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, TaskError> {
-    let name = name.into();
+    let result = blocking_boxed(name.into(), Box::new(|| Box::new(work()))).await?;
+    Ok(*result.downcast().expect("it is what `work` returned"))
+}
+
+/// Not generic, so that tokio's task machinery is compiled once for all callers of [`blocking`].
+async fn blocking_boxed(
+    name: Name,
+    work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,
+) -> Result<Box<dyn Any + Send>, TaskError> {
     let inner = name.clone();
     let run = move || {
         let listing = Listing::new(inner.clone());
@@ -158,12 +174,13 @@ pub async fn blocking<T: Send + 'static>(
 /// Lists `future` as a task, and turns its panic into an error.
 ///
 /// The future is boxed first: without optimisation, each wrapper around it would copy it on the
-/// stack, and some are large enough to overflow that.
+/// stack, and some are large enough to overflow that. Its type is erased, so that tokio's task
+/// machinery is compiled once for each `T` and not for each caller.
 fn catch_panics<T>(
     name: Name,
-    future: impl Future<Output = T>,
+    future: BoxFuture<'static, T>,
 ) -> impl Future<Output = Result<T, TaskError>> {
-    AssertUnwindSafe(listed(name.clone(), Box::pin(future)))
+    AssertUnwindSafe(listed(name.clone(), future))
         .catch_unwind()
         .map_err(|panic| panic_error(name, &*panic))
 }
@@ -226,11 +243,15 @@ impl TaskSet {
         name: impl Into<Name>,
         future: impl Future<Output = ()> + Send + 'static,
     ) -> bool {
+        self.spawn_boxed(name.into(), Box::pin(future))
+    }
+
+    fn spawn_boxed(&self, name: Name, future: BoxFuture<'static, ()>) -> bool {
         if self.token.is_cancelled() {
             return false;
         }
         // The panic is logged; there is no owner to return it to.
-        let task = catch_panics(name.into(), future).map(drop);
+        let task = catch_panics(name, future).map(drop);
         let task = self.tracker.track_future(task);
         drop(self.runtime.enter(|| start(task)));
         true
@@ -319,7 +340,7 @@ mod tests {
             tokio::task::yield_now().await;
             held.len()
         };
-        let task = size_of_val(&catch_panics("big".into(), future));
+        let task = size_of_val(&catch_panics("big".into(), Box::pin(future)));
         assert!(task < 256, "{task}");
     }
 
