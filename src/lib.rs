@@ -52,7 +52,7 @@ pub mod client {
     pub use tumen_client::node::fingerprint;
     pub use tumen_client::task::artifact;
     pub use tumen_client::*;
-    pub use tumen_drivers::task_env::TaskPaths;
+    pub use tumen_drivers::TaskPaths;
     pub use tumen_drivers::{self as driver, logs, network};
     pub use tumen_template as template;
 }

@@ -15,8 +15,8 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tumen_drivers::TaskPaths;
 use tumen_drivers::mock::MockDriver;
-use tumen_drivers::task_env::TaskPaths;
 use tumen_drivers::{
     Driver, DriverError, DriverFingerprint, EventSink, ExecRequest, ExitResult, NetworkSpec,
     SharedNetwork, StartError, TaskDirs, TaskHandle, TaskSpec,

@@ -35,6 +35,7 @@ use super::audit;
 use super::client_role::{self, ClientContext};
 use super::config::{Addrs, Config};
 use super::dirs::{self, Dirs};
+use super::error::BuildError;
 use super::ingress;
 use super::join::Joiner;
 use super::keys::AgentKeys;
@@ -43,61 +44,12 @@ use super::member_cache::MemberCache;
 use super::name_server;
 use super::reload::ReloadRequests;
 use super::rpc_services::rpc_services;
-use super::secure::{self, Issuer, Renewal, SecureError};
+use super::secure::{self, Issuer, Renewal};
 use super::server_role::{self, Replica, RunningServer};
 use super::sockets::{self, Sockets};
 use super::subsystem::Subsystem;
-use super::tls::{AgentTls, TlsError};
+use super::tls::AgentTls;
 use super::{VERSION, revision};
-
-/// Why an agent could not be built.
-#[derive(Debug, thiserror::Error)]
-pub enum BuildError {
-    #[error("{what}: listen {protocol} {addr}")]
-    Listen {
-        what: &'static str,
-        protocol: &'static str,
-        addr: SocketAddr,
-        #[source]
-        source: std::io::Error,
-    },
-    #[error("could not create the data directory `{}`", .dir.display())]
-    DataDir {
-        dir: PathBuf,
-        #[source]
-        source: std::io::Error,
-    },
-    #[error("the data directory `{}` is in use by another agent", .dir.display())]
-    InUse { dir: PathBuf },
-    #[error("server setup failed")]
-    Consensus(#[from] consensus::StartError),
-    #[error("client setup failed")]
-    Client(#[from] client::StartError),
-    #[error("could not read or write a file in the agent's state directory")]
-    Identity(#[from] tumen_env::files::atomic_file::AtomicFileError),
-    #[error("could not open the local store")]
-    Store(#[from] tumen_env::files::store::StoreError),
-    #[error("the path of the host volume \"{name}\" cannot be used")]
-    HostVolume {
-        name: String,
-        #[source]
-        source: tumen_env::files::alloc_fs::FsError,
-    },
-    #[error("TLS setup failed")]
-    Tls(#[from] TlsError),
-    #[error("could not open the audit log `{}`", .path.display())]
-    Audit {
-        path: PathBuf,
-        #[source]
-        source: std::io::Error,
-    },
-    #[error("could not become a member of a secure cluster")]
-    Secure(#[from] SecureError),
-    #[error("gossip setup failed")]
-    Gossip(#[source] Box<dyn std::error::Error + Send + Sync>),
-    #[error("Failed to join: {}", .0.join("; "))]
-    Join(Vec<String>),
-}
 
 /// A running agent.
 pub struct Agent {

@@ -21,9 +21,9 @@ use tumen_model::job::connect::PROXY_DRIVER;
 use tumen_model::scheduling::resources::Amounts;
 use tumen_rpc::{Api, Gateway, Nodes, TaskSocket};
 
-use super::build::BuildError;
 use super::config::{Addrs, ClientConfig, Config};
 use super::dirs::Dirs;
+use super::error::BuildError;
 use super::{VERSION, revision};
 
 /// The parts of the agent that its client uses.

@@ -7,8 +7,8 @@ use tumen_env::Env;
 use tumen_env::files::alloc_fs::RootedPath;
 use tumen_env::files::disk::DiskLock;
 
-use super::build::BuildError;
 use super::config::Config;
+use super::error::BuildError;
 use super::offline::raft_dir;
 
 /// The directories of an agent. They are locked until this is dropped.

@@ -10,8 +10,8 @@ use tumen_env::{Env, Listener, TaskSet};
 use tumen_proxy::ingress::{self, Settings};
 use tumen_rpc::Api;
 
-use super::build::BuildError;
 use super::config::{Config, IngressConfig};
+use super::error::BuildError;
 use super::subsystem::Subsystem;
 use super::tls::TlsError;
 

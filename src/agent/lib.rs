@@ -25,6 +25,7 @@ mod client_role;
 pub mod command;
 pub mod config;
 mod dirs;
+mod error;
 mod ingress;
 mod inspect;
 mod join;
@@ -52,7 +53,8 @@ mod subsystem;
 mod syslog;
 mod tls;
 
-pub use build::{Agent, BuildError};
+pub use build::Agent;
+pub use error::BuildError;
 
 /// The version of this program.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

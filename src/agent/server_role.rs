@@ -17,9 +17,9 @@ use tumen_server::{AclConfig, IdentityConfig, Keystore, NodeProber, RaftCluster,
 use tumen_state as state;
 
 use super::VERSION;
-use super::build::BuildError;
 use super::config::{Addrs, Config, ServerConfig};
 use super::dirs::Dirs;
+use super::error::BuildError;
 use super::subsystem::Subsystem;
 
 /// Its index allows to create another first token.

@@ -9,8 +9,8 @@ use futures_util::future::{BoxFuture, select_all};
 use tumen_env::{Conn, Env, Listener};
 use tumen_gossip as gossip;
 
-use super::build::BuildError;
 use super::config::{Addrs, Config};
+use super::error::BuildError;
 
 /// Bound sockets that are not served yet.
 pub(super) struct Sockets {

@@ -36,6 +36,7 @@ mod links;
 pub mod node;
 #[doc(hidden)]
 pub mod postcard_types;
+mod servers;
 mod state_db;
 pub mod task;
 #[cfg(test)]
@@ -54,9 +55,9 @@ use tumen_env::files::atomic_file::AtomicFileError;
 use tumen_env::files::store::StoreError;
 use tumen_env::{Env, Store, TaskSet};
 use tumen_model::cluster::node::GossipTransport;
-use tumen_model::{Caller, Index, Jwt, Namespace, Node, NodeId, RequestId};
+use tumen_model::{Index, Jwt, Namespace, Node, NodeId};
 use tumen_rpc::TaskSocket;
-use tumen_rpc::api::{Api, ApiError, Call, Op};
+use tumen_rpc::api::Api;
 use tumen_rpc::node::Nodes;
 
 use alloc::disconnect::DisconnectWatcher;
@@ -86,8 +87,6 @@ pub use state_db::{AllocRecord, StateDb};
 pub use task::templates::TemplateConfig;
 pub use task::vault::VaultConfig;
 
-/// How long a write to the servers may take.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the last reports to the servers may take when the agent ends.
 const FINAL_SYNC_MAX: Duration = Duration::from_secs(2);
 
@@ -396,19 +395,4 @@ async fn remove_orphans(drivers: &Drivers, records: &[AllocRecord]) {
             }
         }
     }
-}
-
-/// Sends a write to the servers.
-async fn call(env: &Env, api: &dyn Api, op: Op) -> Result<(), ApiError> {
-    call_as(env, api, op, Caller::Anonymous).await
-}
-
-async fn call_as(env: &Env, api: &dyn Api, op: Op, caller: Caller) -> Result<(), ApiError> {
-    let call = Call {
-        request: RequestId(env.entropy.uuid()),
-        timeout: REQUEST_TIMEOUT,
-        op,
-        caller,
-    };
-    api.call(call).await.map(drop)
 }

@@ -1,7 +1,7 @@
 //! Lists the types that this crate stores with postcard; see `tests/released`.
 
 use super::state_db::AllocRecord;
-use crate::node::meta::DynamicMeta;
+use crate::state_db::DynamicMeta;
 use crate::task::state::TaskExit;
 use crate::task::templates::SavedFile;
 use tumen_model::level::Roots;

@@ -18,13 +18,10 @@ use tumen_env::files::store::{Batch, StoreError};
 use tumen_model::failpoints::Failpoint;
 use tumen_model::level::{DecodeError, decode_tagged, encode_tagged};
 use tumen_model::volume::CreatedVolume;
-use tumen_model::{AllocId, Allocation, Index, SmallMap, TaskPhase, TaskState, Timestamp};
+use tumen_model::{AllocId, Allocation, Index, Jwt, SmallMap, TaskPhase, TaskState, Timestamp};
 
-use crate::node::meta::DynamicMeta;
-use crate::node::signed_identity::SavedIdentity;
 use crate::task::state::{SavedTaskState, TaskExit};
 use crate::task::templates::SavedFile;
-use crate::task::vault::VaultAttributes;
 use tumen_drivers::TaskHandle;
 
 const ALLOCS: &[u8] = b"client/alloc/";
@@ -96,6 +93,20 @@ impl AllocRecord {
             .collect()
     }
 }
+
+/// The dynamic metadata; `None` hides a static value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DynamicMeta(pub(crate) BTreeMap<String, Option<String>>);
+
+/// The signed identity of the node, and when to replace it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SavedIdentity {
+    pub(crate) token: Jwt,
+    pub(crate) renew_at: Timestamp,
+}
+
+/// The node attributes of Vault, by name; empty: Vault has not responded yet.
+pub(crate) type VaultAttributes = BTreeMap<String, String>;
 
 /// Reads and writes the client's state. Cloning shares it.
 #[derive(Clone)]

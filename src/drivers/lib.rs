@@ -39,7 +39,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 
-use crate::task_env::TaskPaths;
 use tumen_model::AllocId;
 use tumen_model::cluster::cores::CoreSet;
 use tumen_rpc::node::{ExecStream, TaskStats};
@@ -50,8 +49,8 @@ pub use exec::user_ids;
 pub use handle::{DriverState, LogTarget, TaskHandle};
 pub use shared_network::{KnownNetwork, NetworkSpec, SharedNetwork};
 pub use spec::{
-    DriverEvent, EventSink, NodeFacts, TaskDirs, TaskPort, TaskResources, TaskSpec, TaskVolume,
-    granted_cores, granted_gpus, task_ports,
+    DriverEvent, EventSink, NodeFacts, TaskDirs, TaskPaths, TaskPort, TaskResources, TaskSpec,
+    TaskVolume, granted_cores, granted_gpus, task_ports,
 };
 
 /// The capabilities that a task has unless its job changes them: those of Docker except `net_raw`.

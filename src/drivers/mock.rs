@@ -18,8 +18,8 @@ use super::{
     Driver, DriverError, DriverFingerprint, DriverState, EventSink, ExecRequest, ExitResult,
     StartError, TaskDirs, TaskHandle, TaskSpec, signal,
 };
+use crate::TaskPaths;
 use crate::logs::{Output, file_name};
-use crate::task_env::TaskPaths;
 use tumen_env::files::alloc_fs::RootedPath;
 use tumen_env::{AllocFs, Clock, TaskSet};
 use tumen_model::job::driver_config::{DriverConfig, MockConfig};

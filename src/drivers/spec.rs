@@ -9,7 +9,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::SharedNetwork;
 use super::handle::LogTarget;
-use crate::task_env::TaskPaths;
 use tumen_model::cluster::cores::CoreSet;
 use tumen_model::job::driver_config::DriverConfig;
 use tumen_model::job::{LogConfig, Task};
@@ -265,6 +264,25 @@ impl EventSink {
         };
         if self.events.try_send(event).is_err() {
             tracing::debug!(target: "driver", "a task event was dropped");
+        }
+    }
+}
+
+/// The paths of a task's directories, as the task sees them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskPaths {
+    pub alloc: String,
+    pub local: String,
+    pub secrets: String,
+}
+
+impl TaskPaths {
+    /// The paths for a task with a root directory of its own.
+    pub fn in_container() -> Self {
+        Self {
+            alloc: "/alloc".to_string(),
+            local: "/local".to_string(),
+            secrets: "/secrets".to_string(),
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::TaskPaths;
 use crate::{SharedNetwork, TaskResources, granted_cores, granted_gpus};
 use tumen_model::cluster::cores;
 use tumen_model::job::connect;
@@ -17,25 +18,6 @@ use tumen_model::{Allocation, ConfigValue, Node};
 
 /// The name of the Task API's socket in the directory for secrets.
 pub const API_SOCKET: &str = "api.sock";
-
-/// The paths of a task's directories, as the task sees them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TaskPaths {
-    pub alloc: String,
-    pub local: String,
-    pub secrets: String,
-}
-
-impl TaskPaths {
-    /// The paths for a task with a root directory of its own.
-    pub fn in_container() -> Self {
-        Self {
-            alloc: "/alloc".to_string(),
-            local: "/local".to_string(),
-            secrets: "/secrets".to_string(),
-        }
-    }
-}
 
 /// The environment of a task, and the values that its configuration can refer to.
 #[derive(Clone, Debug, Default)]

@@ -7,6 +7,8 @@ use super::namespace;
 use crate::scheduling::alloc::Allocation;
 use crate::scheduling::resources::AllocatedResources;
 
+pub use crate::scheduling::metric::QuotaHit;
+
 /// The longest description, in bytes.
 const DESCRIPTION_MAX: usize = 256;
 
@@ -38,14 +40,6 @@ pub struct QuotaUsage {
     pub quota: Quota,
     /// What the allocations use that have not ended and shall not stop.
     pub used: QuotaAmounts,
-}
-
-/// The quota that a placement would exceed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct QuotaHit {
-    pub name: String,
-    /// For example `memory exhausted (500 needed > 250 limit)`.
-    pub exhausted: Vec<String>,
 }
 
 impl Quota {

@@ -15,7 +15,7 @@ use tumen_model::{Eligibility, Index, Node, NodeId};
 use tumen_rpc::api::{Api, ApiError, Body, Op, Query, QueryResponse, Read};
 
 use crate::state_db::StateDb;
-use crate::{Client, call};
+use crate::{Client, servers::call};
 
 /// How long one read of the node waits for a change.
 const READ_WAIT: Duration = Duration::from_secs(60);

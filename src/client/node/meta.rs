@@ -8,15 +8,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 
-use crate::state_db::StateDb;
+use crate::state_db::{DynamicMeta, StateDb};
 use tumen_env::files::store::StoreError;
 
 /// Metadata by key.
 pub type Meta = BTreeMap<String, String>;
-
-/// The dynamic metadata; `None` hides a static value.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DynamicMeta(BTreeMap<String, Option<String>>);
 
 /// Why metadata could not be changed.
 #[derive(Debug, thiserror::Error)]

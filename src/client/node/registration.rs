@@ -18,9 +18,10 @@ use super::created_volumes::CreatedVolumes;
 use super::fingerprint;
 use super::meta::NodeMeta;
 use super::signed_identity::NodeIdentity;
+use crate::servers::call_as;
 use crate::state_db::StateDb;
-use crate::task::vault::VaultAttributes;
-use crate::{Config, Identity, call_as};
+use crate::state_db::VaultAttributes;
+use crate::{Config, Identity};
 use tumen_drivers::Drivers;
 use tumen_drivers::network::Networks;
 

@@ -22,17 +22,10 @@ use tumen_rpc::api::{Api, Body, Query, Read};
 use tumen_rpc::node::NodeError;
 
 use crate::Identity;
-use crate::state_db::StateDb;
+use crate::state_db::{SavedIdentity, StateDb};
 
 /// The pauses between attempts to renew an identity.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-
-/// An identity and when to replace it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SavedIdentity {
-    pub(crate) token: Jwt,
-    pub(crate) renew_at: Timestamp,
-}
 
 /// Cloning shares it.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! The client while the container engine is unavailable or does not respond.
 
 use super::*;
-use tumen_drivers::task_env::TaskPaths;
+use tumen_drivers::TaskPaths;
 use tumen_drivers::{
     DriverError, DriverFingerprint, EventSink, ExecRequest, ExitResult, StartError, TaskDirs,
     TaskHandle, TaskSpec,

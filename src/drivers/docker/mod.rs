@@ -55,8 +55,8 @@ use super::{
     ExitResult, NetworkSpec, NodeFacts, SharedNetwork, StartError, TaskDirs, TaskHandle, TaskSpec,
     signal,
 };
+use crate::TaskPaths;
 use crate::exec::{cpuset_root, keep_off};
-use crate::task_env::TaskPaths;
 use container::Container;
 pub use engine::check_endpoint;
 use engine::{Engine, EngineError};

@@ -39,7 +39,7 @@ use super::{
     Driver, DriverError, DriverFingerprint, DriverState, EventSink, ExecRequest, ExitResult,
     StartError, TaskDirs, TaskHandle, TaskSpec, signal,
 };
-use crate::task_env::TaskPaths;
+use crate::TaskPaths;
 use cgroup::Cgroup;
 use fingerprint::Java;
 use isolation::capabilities::Capabilities;

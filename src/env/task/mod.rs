@@ -12,7 +12,7 @@ pub mod backoff;
 pub mod process;
 pub(crate) mod runtime;
 
-use std::{any::Any, borrow::Cow, future::Future, panic::AssertUnwindSafe};
+use std::{any::Any, future::Future, panic::AssertUnwindSafe};
 
 use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
 use tokio::task::JoinHandle;
@@ -22,8 +22,7 @@ use super::Runtime;
 use crate::task::process::start;
 use crate::telemetry::task_list::{Listing, listed};
 
-/// A task's name, for logs.
-pub type Name = Cow<'static, str>;
+pub use crate::telemetry::task_list::Name;
 
 /// Why a task has no result.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -9,6 +9,7 @@
     reason = "the age of a task is only shown, so it needs no simulated clock"
 )]
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,7 +22,8 @@ use nix::time::{ClockId, clock_gettime};
 use parking_lot::Mutex;
 use pin_project_lite::pin_project;
 
-use crate::task::Name;
+/// A task's name, for logs.
+pub type Name = Cow<'static, str>;
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 static TASKS: Mutex<BTreeMap<u64, Arc<Entry>>> = Mutex::new(BTreeMap::new());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::sign_in::{REDACTED, SecretText};
+use super::secret_text::{REDACTED, SecretText};
 
 /// How the token is made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,6 +4,7 @@ pub mod access;
 pub mod claims;
 pub mod client_assertion;
 pub mod identity;
+mod secret_text;
 pub mod sign_in;
 
 use std::time::Duration;

@@ -2,7 +2,6 @@
 //! them.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -11,18 +10,7 @@ use uuid::Uuid;
 use super::client_assertion::ClientAssertion;
 use crate::{Index, Timestamp};
 
-/// What responses contain instead of a client's secret. In a request it stands for the stored one.
-pub const REDACTED: &str = "redacted";
-
-/// A text that `Debug` does not show.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SecretText(pub String);
-
-impl fmt::Debug for SecretText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SecretText")
-    }
-}
+pub use super::secret_text::{REDACTED, SecretText};
 
 /// How an identity is proved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

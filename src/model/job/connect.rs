@@ -16,16 +16,12 @@ use super::driver_config::{ConnectProxyConfig, DriverConfig, TransparentConfig, 
 use crate::glob;
 use crate::{AllocId, NodeId, Task, TaskGroup, Timestamp};
 
-/// The driver of the proxies.
-pub const PROXY_DRIVER: &str = "connect_proxy";
+pub use super::driver_config::connect_proxy::{
+    ExposedPath, GATEWAY_KIND, PROXY_DRIVER, PROXY_KIND,
+};
 
 /// The hidden subcommand with which this program is such a proxy.
 pub const PROXY_COMMAND: &str = "__connect-proxy";
-
-/// What the kind of a proxy's task in Nomad's API begins with. The name of its service follows.
-pub const PROXY_KIND: &str = "connect-proxy:";
-/// The same for the proxy of a gateway.
-pub const GATEWAY_KIND: &str = "connect-ingress:";
 
 /// The addresses that stand for services, behind transparent proxies. No network routes them.
 pub const VIRTUAL_RANGE: &str = "240.0.0.0/4";
@@ -163,17 +159,6 @@ pub struct ProxySettings {
     /// The port to which connections to virtual addresses are redirected; 0: it is not transparent.
     #[serde(default)]
     pub outbound_port: u16,
-}
-
-/// A path of an HTTP server in the group that everybody can reach without a certificate.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ExposedPath {
-    pub path: String,
-    /// The port for such requests.
-    pub port: u16,
-    /// The port of the server.
-    pub local_port: u16,
-    pub http2: bool,
 }
 
 /// A service that the proxy connects tasks to.

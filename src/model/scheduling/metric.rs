@@ -10,7 +10,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::cluster::node::Node;
 use crate::ids::NodeId;
 use crate::level::Since;
-use crate::quota::QuotaHit;
 use crate::small_map::SmallMap;
 
 /// The metrics of one placement attempt.
@@ -159,4 +158,12 @@ impl<'de> Deserialize<'de> for Scorer {
 
         deserializer.deserialize_str(Name)
     }
+}
+
+/// The quota that a placement would exceed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuotaHit {
+    pub name: String,
+    /// For example `memory exhausted (500 needed > 250 limit)`.
+    pub exhausted: Vec<String>,
 }

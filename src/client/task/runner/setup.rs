@@ -13,8 +13,9 @@ use crate::task::artifact::{ArtifactDownloads, ArtifactOptions};
 use crate::task::templates::{
     SecretSource, SecretValues, TaskReads, TaskTemplates, TaskValues, Variables,
 };
+use tumen_drivers::TaskPaths;
 use tumen_drivers::network::{Networks, resolver};
-use tumen_drivers::task_env::{TaskEnv, TaskPaths};
+use tumen_drivers::task_env::TaskEnv;
 use tumen_drivers::{
     Driver, EventSink, KnownNetwork, StartError, TaskDirs, TaskResources, TaskSpec, TaskVolume,
     granted_cores, granted_gpus, task_ports,

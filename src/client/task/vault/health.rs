@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::Vault;
 use super::api::{VaultError, VaultRequest};
-use crate::state_db::StateDb;
+use crate::state_db::{StateDb, VaultAttributes};
 use tumen_env::files::store::StoreError;
 use tumen_env::net::fetch::Limits;
 use tumen_model::job::vault::DEFAULT_CLUSTER;
@@ -25,9 +25,6 @@ const LIMITS: Limits = Limits {
     time: Duration::from_secs(5),
     body: 1 << 16,
 };
-
-/// By their names; empty: Vault has not responded yet.
-pub(crate) type VaultAttributes = BTreeMap<String, String>;
 
 impl Vault {
     /// The attributes of the node, which change when Vault has responded.

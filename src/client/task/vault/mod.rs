@@ -33,7 +33,7 @@ use tumen_model::acl::access::TaskCaller;
 use tumen_model::job::vault::VaultAccess;
 use tumen_rpc::api::Api;
 
-pub(crate) use health::VaultAttributes;
+use crate::state_db::VaultAttributes;
 pub use session::VaultSession;
 
 /// How to reach Vault.

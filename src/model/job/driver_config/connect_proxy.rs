@@ -1,11 +1,32 @@
 //! The options of `connect_proxy`. Jobs do not name this driver: the tasks that use it are added for
 //! `connect` blocks.
 
+use serde::{Deserialize, Serialize};
+
 use std::str::FromStr;
 
 use super::fields::Fields;
-use crate::job::connect::{ExposedPath, GATEWAY_KIND, PROXY_KIND};
 use crate::text::address::IpRange;
+
+/// The driver of the proxies.
+pub const PROXY_DRIVER: &str = "connect_proxy";
+
+/// What the kind of a proxy's task in Nomad's API begins with. The name of its service follows.
+pub const PROXY_KIND: &str = "connect-proxy:";
+
+/// The same for the proxy of a gateway.
+pub const GATEWAY_KIND: &str = "connect-ingress:";
+
+/// A path of an HTTP server in the group that everybody can reach without a certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExposedPath {
+    pub path: String,
+    /// The port for such requests.
+    pub port: u16,
+    /// The port of the server.
+    pub local_port: u16,
+    pub http2: bool,
+}
 
 /// The proxy beside a service of the mesh.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -4,7 +4,7 @@
 //! all errors at once. It needs no client, so the server rejects invalid options when a job is
 //! registered.
 
-mod connect_proxy;
+pub(super) mod connect_proxy;
 mod docker;
 mod exec;
 mod fields;
@@ -16,8 +16,8 @@ mod raw_exec;
 
 use std::collections::BTreeMap;
 
-use super::connect::PROXY_DRIVER;
 use super::value::ConfigValue;
+use connect_proxy::PROXY_DRIVER;
 use fields::Fields;
 
 pub use connect_proxy::{ConnectProxyConfig, TransparentConfig, Upstream};
