@@ -13,7 +13,7 @@
 //! of an enum is declared with [`VariantSince`] or [`UnitSince`], and cannot be encoded at an older
 //! level at all.
 //!
-//! Each encoded value is stored or sent with its level. The test `released_types` compares the
+//! Each encoded value is stored or sent with its level. `tests/released` compares the
 //! types of every level with those that were released.
 
 use std::cell::Cell;

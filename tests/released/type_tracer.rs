@@ -1,6 +1,6 @@
 //! Records the structure of deserializable types, for [`types`](crate::types).
 //!
-//! A type is deserialized from a [`Reader`], which has no data: it returns the smallest value of
+//! A type is deserialized from a [`Reader`], which has no data: it makes up a small value of
 //! each requested type and records the request. This is repeated until every variant of every enum
 //! was read. (The crate `serde-reflection` is similar, but identifies types by their short name,
 //! which several types here share.)
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use serde::de::value::Error;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, Visitor};
-use serde::forward_to_deserialize_any;
+use serde::{Serialize, forward_to_deserialize_any};
 
 use crate::types::{Types, Variant};
 use tumen_model::level::{MISSING_VARIANT, Roots};
@@ -21,6 +21,10 @@ const READS_MAX: usize = 10_000;
 #[derive(Default)]
 pub(crate) struct Tracer {
     pub(crate) types: Types,
+    /// The values that were made up, encoded, each with the name of its root.
+    pub(crate) samples: Vec<(String, Vec<u8>)>,
+    /// The last number that was made up. Neighbours differ, so that the bytes show their order.
+    number: u8,
     /// By type: which variants were read with everything in them; a struct has one variant.
     complete: BTreeMap<&'static str, Vec<bool>>,
     /// The types that are being read, each inside the previous one.
@@ -41,17 +45,21 @@ struct Seen {
 type Fields = Vec<(String, Seen)>;
 
 impl Roots for Tracer {
-    fn root<T: DeserializeOwned>(&mut self, name: &str) {
+    fn root<T: Serialize + DeserializeOwned>(&mut self, name: &str) {
         for _ in 0..READS_MAX {
             let mut seen = Seen::default();
+            self.number = 0;
             match T::deserialize(Reader(self, &mut seen)) {
-                Ok(_) => {}
+                Ok(value) => {
+                    let bytes = postcard::to_stdvec(&value).unwrap();
+                    self.samples.push((name.to_owned(), bytes));
+                }
                 Err(error) if error.to_string() == MISSING_VARIANT => {
                     self.interrupted = false;
                     continue;
                 }
                 Err(error) => {
-                    panic!("{name}: a minimal {} is refused: {error}", type_name::<T>());
+                    panic!("{name}: a small {} is refused: {error}", type_name::<T>());
                 }
             }
             if seen.complete {
@@ -237,7 +245,7 @@ impl<'de> de::VariantAccess<'de> for Parts<'_> {
     }
 }
 
-/// Deserializes the smallest value of any type, without any data.
+/// Deserializes a small value of any type, without any data.
 struct Reader<'a>(&'a mut Tracer, &'a mut Seen);
 
 impl Reader<'_> {
@@ -257,17 +265,25 @@ impl Reader<'_> {
         value
     }
 
+    /// A number from 1 to 100.
+    fn number(&mut self) -> u8 {
+        self.0.number = self.0.number % 100 + 1;
+        self.0.number
+    }
+
     /// How many items a list gets.
     fn items(&self) -> usize {
         usize::from(self.0.recursions == 0)
     }
 }
 
-/// Methods for types without parts: the recorded name, and the value.
+/// Methods for types without parts: the recorded name, and the value for a number.
 macro_rules! plain {
-    ($($method:ident $ty:literal $visit:ident($($value:expr)?);)*) => {$(
-        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+    ($($method:ident $ty:literal $visit:ident($(|$number:ident| $value:expr)?);)*) => {$(
+        #[allow(unused_mut, reason = "a unit takes no number")]
+        fn $method<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Error> {
             *self.1 = Seen { ty: $ty.to_owned(), complete: true };
+            $(let $number = self.number();)?
             visitor.$visit($($value)?)
         }
     )*};
@@ -278,25 +294,25 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
 
     plain! {
         deserialize_unit "()" visit_unit();
-        deserialize_bool "bool" visit_bool(false);
-        deserialize_i8 "i8" visit_i8(0);
-        deserialize_i16 "i16" visit_i16(0);
-        deserialize_i32 "i32" visit_i32(0);
-        deserialize_i64 "i64" visit_i64(0);
-        deserialize_i128 "i128" visit_i128(0);
-        deserialize_u8 "u8" visit_u8(0);
-        deserialize_u16 "u16" visit_u16(0);
-        deserialize_u32 "u32" visit_u32(0);
-        deserialize_u64 "u64" visit_u64(0);
-        deserialize_u128 "u128" visit_u128(0);
-        deserialize_f32 "f32" visit_f32(0.0);
-        deserialize_f64 "f64" visit_f64(0.0);
-        deserialize_char "char" visit_char('a');
-        deserialize_str "String" visit_str("");
-        deserialize_string "String" visit_str("");
+        deserialize_bool "bool" visit_bool(|n| n % 2 == 1);
+        deserialize_i8 "i8" visit_i8(|n| n.cast_signed());
+        deserialize_i16 "i16" visit_i16(|n| n.into());
+        deserialize_i32 "i32" visit_i32(|n| n.into());
+        deserialize_i64 "i64" visit_i64(|n| n.into());
+        deserialize_i128 "i128" visit_i128(|n| n.into());
+        deserialize_u8 "u8" visit_u8(|n| n);
+        deserialize_u16 "u16" visit_u16(|n| n.into());
+        deserialize_u32 "u32" visit_u32(|n| n.into());
+        deserialize_u64 "u64" visit_u64(|n| n.into());
+        deserialize_u128 "u128" visit_u128(|n| n.into());
+        deserialize_f32 "f32" visit_f32(|n| n.into());
+        deserialize_f64 "f64" visit_f64(|n| n.into());
+        deserialize_char "char" visit_char(|n| n.into());
+        deserialize_str "String" visit_str(|n| &n.to_string());
+        deserialize_string "String" visit_str(|n| &n.to_string());
         // As many as a UUID needs.
-        deserialize_bytes "Bytes" visit_bytes(&[0; 16]);
-        deserialize_byte_buf "Bytes" visit_bytes(&[0; 16]);
+        deserialize_bytes "Bytes" visit_bytes(|n| &[n; 16]);
+        deserialize_byte_buf "Bytes" visit_bytes(|n| &[n; 16]);
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {

@@ -2,22 +2,13 @@
 //!
 //! Postcard writes values without any names, so the fields and variants of a [`Level`] must keep
 //! their order and their types for as long as anybody has the data or runs the release. The files
-//! `tests/golden/types-<commit>.txt` record both, with the names of that commit. A record is never
-//! changed; a new release with a new level adds its own:
-//!
-//! ```text
-//! cargo test --lib released_types::prints -- --ignored --nocapture
-//! ```
-//!
-//! Each layer lists the types that it stores or sends in its `postcard_types.rs`. They are traced
-//! by [`type_tracer`](crate::type_tracer).
+//! `tests/golden/types-*.txt` record both for each released level.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::type_tracer::Tracer;
+use crate::{golden, trace};
 use tumen_model::Level;
-use tumen_model::level::Scope;
 
 /// Types by name. A type is written as its name or as one of
 /// `u8 Bytes String Option<T> Vec<T> Map<K, V> (T, U) [T; 4]`.
@@ -270,38 +261,25 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// Released commits, each with its level and its record.
-const RECORDS: &[(&str, Level, &str)] = &[(
-    "8a3ccab",
-    Level::OLDEST,
-    include_str!("../golden/types-8a3ccab.txt"),
-)];
-
-/// The types as they are at a level.
-fn current(level: Level) -> Types {
-    let mut tracer = Tracer::default();
-    // Members relay what others announce, whatever their level, so the gossip never changes.
-    tumen_gossip::postcard_types::list(&mut tracer);
-    let _scope = Scope::enter(level);
-    tumen_agent::postcard_types::list(&mut tracer);
-    tumen_client::postcard_types::list(&mut tracer);
-    tumen_consensus::postcard_types::list(&mut tracer);
-    tumen_federation::postcard_types::list(&mut tracer);
-    tumen_rpc::postcard_types::list(&mut tracer);
-    tumen_state::postcard_types::list(&mut tracer);
-    tracer.types
-}
+/// Each released level, with the first commit that has it, and its record.
+const RECORDS: [(&str, u16, &str); 5] = [
+    ("8a3ccab", 1, "types-8a3ccab.txt"),
+    ("a0a4178", 2, "types-level-2.txt"),
+    ("a0a4178", 3, "types-level-3.txt"),
+    ("a0a4178", 4, "types-level-4.txt"),
+    ("a0a4178", 5, "types-level-5.txt"),
+];
 
 #[test]
 fn released_types_stay_compatible() {
-    for (commit, level, record) in RECORDS {
-        let current = current(*level);
+    for (commit, level, file) in RECORDS {
+        let current = trace(Level::new(level).unwrap()).types;
         assert_eq!(Types::parse(&current.to_string()), current);
-        let released = Types::parse(record);
+        let released = Types::parse(&golden(file));
         let differences = Comparison::of(&released, &current);
         assert!(
             differences.is_empty(),
-            "data that {commit} stored or sends cannot be read or written any more:\n\n{}\n\n\
+            "data that {commit} stored or sends at level {level} cannot be read or written any more:\n\n{}\n\n\
              Names may change, nothing else: put fields and variants back into their old order, \
              with their old types. Declare a new field with `Since`, and a new variant behind the \
              last one with `VariantSince` or `UnitSince`: see src/model/level.rs. Never edit the \
@@ -309,12 +287,6 @@ fn released_types_stay_compatible() {
             differences.join("\n\n")
         );
     }
-}
-
-#[test]
-#[ignore = "prints the record of a release"]
-fn prints_current_types() {
-    println!("{}", current(Level::NEWEST));
 }
 
 #[test]
