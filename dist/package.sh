@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Builds a tarball and, where dpkg-deb exists, a Debian package below target/dist.
-# usage: dist/package.sh [BINARY]   Without BINARY it makes the release build first.
+# usage: dist/package.sh [BINARY]   Without BINARY it builds the program first, with fat LTO.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 binary=${1-}
 if [ -z "$binary" ]; then
-  cargo build --release --locked
-  binary=${CARGO_TARGET_DIR:-target}/release/tumen
+  cargo build --profile release-lto --locked --package tumen
+  binary=${CARGO_TARGET_DIR:-target}/release-lto/tumen
 fi
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 machine=$(uname -m)

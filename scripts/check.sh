@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Checks formatting, lints and the tests of the library. Needs no root and installs nothing.
-# With --all also every other test, simulated clusters and the README's tour: that needs what
-# .ci/run installs (Docker, Chromium, Go, python-nomad). --build only compiles and lints for --all.
+# Checks formatting and lints, and runs the unit tests. Needs only Rust, and installs nothing.
+#   --all     also the end-to-end tests, the simulations and the README's tours; these need what
+#             .ci/run installs
+#   --build   only compiles for --all
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -11,89 +12,100 @@ case "$mode" in
   *) echo "usage: scripts/check.sh [--all | --build]" >&2; exit 2 ;;
 esac
 
-# `cargo test` for all packages. Clippy is the compiler, so that the code is checked only once.
-cargo_test() {
-  CLIPPY_ARGS=-Dwarnings cargo --config 'build.rustc-workspace-wrapper="clippy-driver"' \
-    test --workspace --profile sim --features bugs "$@"
-}
+# More tests than this that pass only at their second try fail the run.
+RETRIED_MAX=2
 
-# Prints the flags that select the integration tests in a directory.
-tests_in() {
-  local file
-  for file in "$1"/*.rs "$1"/*/main.rs; do
-    [ ! -f "$file" ] || echo "--test=$(basename "${file%/main.rs}" .rs)"
+programs=${CARGO_TARGET_DIR:-target}/debug
+scratch=$(mktemp -d)
+background=
+trap '[ -z "$background" ] || kill -- "-$background" 2>/dev/null; rm -rf "$scratch"' EXIT
+export TUMEN_SKIPPED=$scratch/skipped
+retried=()
+
+step() { printf '\n== %s (%ss)\n' "$1" "$SECONDS"; }
+
+lint() { cargo clippy --all-targets --quiet -- -D warnings; }
+
+# Runs the test programs that the arguments select. A test that fails runs once more, alone: on a
+# busy machine, a test of real processes may be too slow.
+run_tests() {
+  local log=$scratch/tests failed name
+  cargo test --no-fail-fast "$@" 2>&1 | tee "$log" && return
+  # Each program that failed has told which tests did, or it did not compile or crashed.
+  grep -qE "^error: $(grep -c '^test result: FAILED' "$log") targets? failed:$" "$log"
+  failed=$(awk '/^failures:$/ { names = "" } /^    [a-z_0-9:]+$/ { names = names $0 }
+    /^test result: FAILED/ { print names }' "$log")
+  [ -n "$failed" ]
+  for name in $failed; do
+    step "second try: $name"
+    cargo test --quiet "$@" -- --exact "$name" 2>&1 | sed '/^$/d; /^running 0 /d; / 0 passed; 0 failed/d'
+    retried+=("$name")
   done
 }
 
-# Runs tests. Those that fail run once more, alone: on a busy machine, a test of real processes
-# may be too slow. One that passes then is reported, because its next failure may be a real one.
-run_tests() {
-  local log program name failed=
-  log=$(mktemp)
-  if ! cargo_test --no-fail-fast "$@" 2>&1 | tee "$log"; then
-    # Each program that failed has told which tests did, or it did not compile or crashed.
-    grep -qE "^error: $(grep -c '^test result: FAILED' "$log") targets? failed:$" "$log" || return 1
-    # Lines of `program test`.
-    failed=$(awk '/^ +Running .*\(.*\)$/ { program = substr($NF, 2, length($NF) - 2) }
-      /^test .* \.\.\. FAILED$/ { print program, $2 }' "$log")
-    while read -r program name; do
-      printf '\n== once more: %s\n' "$name"
-      "$program" --exact "$name" </dev/null || return 1
-      echo "UNRELIABLE: $name failed beside other tests, and passed alone"
-    done <<<"$failed"
+report() {
+  step 'summary'
+  [ "$mode" = --all ] ||
+    echo 'Left out: the end-to-end tests, the simulations and the tours. --all runs them.'
+  if [ -s "$TUMEN_SKIPPED" ]; then
+    echo 'Skipped, with what this machine lacks:'
+    sort -u "$TUMEN_SKIPPED" | sed 's/^/  /'
+  else
+    echo 'Skipped: none.'
   fi
-  rm "$log"
+  echo "Passed only at the second try: ${#retried[@]}."
+  [ "${#retried[@]}" = 0 ] || printf '  %s\n' "${retried[@]}"
+  if [ "${#retried[@]}" -gt "$RETRIED_MAX" ]; then
+    echo "That is more than $RETRIED_MAX: each is a bug of the test or of the program." >&2
+    exit 1
+  fi
 }
-
-step() { printf '\n== %s (%ss)\n' "$1" "$SECONDS"; }
 
 step 'format'
 cargo fmt --all --check
 
 if [ -z "$mode" ]; then
+  step 'unit tests'
+  run_tests --workspace --exclude tumen-sim --lib --test layering --test released
   step 'lints'
-  cargo clippy --workspace --all-targets --quiet -- -D warnings
-  step 'tests'
-  cargo test --quiet --lib --test layering --test http_dto
-  step 'done'
+  lint
+  report
   exit
 fi
 
-# This builds the programs, too, which all further steps run. `cargo run` would build them again,
-# without the features that only the tests need.
-step 'build and lints'
-cargo_test --all-targets --no-run --quiet
+step 'build'
+cargo test --no-run --quiet
 [ "$mode" = --all ] || exit 0
 
-# Simulations use the processor time that the other steps leave, which mostly wait for processes.
-# In a process group of their own, they can be stopped together.
-simulations_log=$(mktemp)
+# Simulations and lints use the CPU time that the other steps leave, which mostly wait for
+# processes. In a process group of their own, they can be stopped together.
 set -m
 (
   renice -n 19 "$BASHPID" >/dev/null
-  cargo_test --no-fail-fast $(tests_in sim/tests)
-  target/sim/tumen-sim --from 1000 --seeds 20
-) </dev/null >"$simulations_log" 2>&1 &
-simulations=$!
+  cargo test --package tumen-sim
+  "$programs/tumen-sim" --from 1000 --seeds 20
+  lint
+) </dev/null >"$scratch/background" 2>&1 &
+background=$!
 set +m
-trap 'kill -- "-$simulations" 2>/dev/null || true; rm -f "$simulations_log"' EXIT
 
 step 'tests'
-RUST_TEST_THREADS=$(($(nproc) * 2)) run_tests --lib --bins $(tests_in tests)
+RUST_TEST_THREADS=$(($(nproc) * 2)) run_tests --workspace --exclude tumen-sim
 
 step 'overloaded clients'
-target/sim/tumen testnet run testnet/scenarios/overload.hcl
+"$programs/tumen" testnet run testnet/scenarios/overload.hcl
 
-step 'the tour of the README, against the built binary'
-tests/workshop.sh target/sim/tumen
+step 'the tour of the README'
+tests/workshop.sh "$programs/tumen"
 
 step 'one server and three clients'
-tests/cluster.sh target/sim/tumen
+tests/cluster.sh "$programs/tumen"
 
-step 'simulated clusters'
+step 'simulations and lints'
 status=0
-wait "$simulations" || status=$?
-cat "$simulations_log"
+wait "$background" || status=$?
+background=
+cat "$scratch/background"
 [ "$status" = 0 ] || exit "$status"
 
-step 'done'
+report
