@@ -1,4 +1,4 @@
-# A task that has one processor core for itself. No other task with cores gets the same one meanwhile.
+# A task that has one CPU core for itself. No other task with cores gets the same one meanwhile.
 job "cores" {
   type = "batch"
 

@@ -1,5 +1,5 @@
 # Part of an agent's configuration: every port speaks TLS, and only those with a certificate of the
-# authority in `ca_file` may connect. docs/guides/security.md says how to make these files.
+# CA in `ca_file` may connect. docs/guides/security.md says how to make these files.
 tls {
   http = true
   rpc  = true

@@ -115,7 +115,7 @@ impl ApiConfig {
         self.tls.as_ref().or_else(|| self.own_agent.get())
     }
 
-    /// Uses TLS from now on, with the authority in this file, which the agent has named. `false`: the
+    /// Uses TLS from now on, with the CA in this file, which the agent has named. `false`: the
     /// agent is not on this machine, or TLS is on already.
     pub fn trust_own_agent(&self, authority: &Path) -> Result<bool, String> {
         match &self.endpoint {

@@ -71,7 +71,7 @@ const DEFAULT_CAPABILITIES: [&str; 13] = [
 ];
 
 /// The parent of the cgroups of all tasks. Together they compete with the agent as one; each on its
-/// own would get as much processor time as the agent.
+/// own would get as much CPU time as the agent.
 const CGROUP_PARENT: &str = "tumen.slice";
 
 /// The drivers of one client, by name.

@@ -47,7 +47,7 @@ pub struct TaskSpec {
     pub volumes: Vec<TaskVolume>,
     /// The ids of the NVIDIA GPUs that it has for itself.
     pub gpus: Vec<String>,
-    /// The processor cores that it has for itself. Empty: it may use any.
+    /// The CPU cores that it has for itself. Empty: it may use any.
     pub cores: CoreSet,
     /// Whether its directory for secrets is a file system of its own.
     pub has_secrets_mount: bool,
@@ -82,7 +82,7 @@ pub fn granted_gpus(alloc: &Allocation, task: &Task) -> Vec<String> {
     gpus.flat_map(|d| &d.ids).cloned().collect()
 }
 
-/// The processor cores that the scheduler granted to `task` alone.
+/// The CPU cores that the scheduler granted to `task` alone.
 pub fn granted_cores(alloc: &Allocation, task: &Task) -> CoreSet {
     let granted = alloc.resources.tasks.get(&task.name);
     granted.map(|t| t.cores.clone()).unwrap_or_default()

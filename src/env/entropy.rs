@@ -21,7 +21,7 @@ pub trait Entropy: Send + Sync {
         uuid::Builder::from_random_bytes(bytes).into_uuid()
     }
 
-    /// A new RSA key of 2048 bits (PKCS#8). It takes up to a second of processor time.
+    /// A new RSA key of 2048 bits (PKCS#8). It takes up to a second of CPU time.
     fn rsa_key(&self) -> Vec<u8>;
 
     /// A number in `range`, or its start if the range is empty.

@@ -1,4 +1,4 @@
-//! The processor time and memory that were used during the last hour.
+//! The CPU time and memory that were used during the last hour.
 
 use std::collections::BTreeMap;
 

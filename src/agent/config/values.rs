@@ -179,7 +179,7 @@ impl ConfigReader<'_> {
             .is_some_and(|s| s.value != ConfigValue::Null)
     }
 
-    /// Processor cores and ranges, such as `0-3,8`; `None` if there are none.
+    /// CPU cores and ranges, such as `0-3,8`; `None` if there are none.
     pub(super) fn cores(&mut self, key: &str) -> Option<CoreSet> {
         let text = self.text(key)?;
         match cores::parse(&text) {

@@ -24,11 +24,11 @@ commands! {
 
 /// Replace the certificate authority of a secure cluster
 ///
-/// All agents get certificates of a new authority, without an interruption. The old one is trusted until
+/// All agents get certificates of a new CA, without an interruption. The old one is trusted until
 /// the last agent has one; those that do not run then need a new join token.
 #[derive(Debug, clap::Args)]
 pub struct RotateArgs {
-    /// Do not wait for the agents that still have a certificate of the old authority
+    /// Do not wait for the agents that still have a certificate of the old CA
     #[arg(long)]
     finish: bool,
     /// Return immediately; the servers go on
@@ -41,7 +41,7 @@ pub struct RotateArgs {
 /// Remove a server from a secure cluster for good
 ///
 /// All agents then refuse its certificate. Because it knows them, the cluster replaces its certificate
-/// authority, its gossip key and the root key of variables.
+/// CA, its gossip key and the root key of variables.
 #[derive(Debug, clap::Args)]
 pub struct RemoveArgs {
     /// Name of the server
@@ -102,7 +102,7 @@ fn authorities(client: &Client) -> Result<Vec<TlsAuthority>, CommandError> {
         .context("Error listing the certificate authorities")
 }
 
-/// Waits until only a newer authority is trusted than those `before`.
+/// Waits until only a newer CA is trusted than those `before`.
 fn wait(ctx: &mut Ctx, client: &Client, before: &[TlsAuthority]) -> CommandResult {
     let deadline = Instant::now() + WAIT;
     loop {

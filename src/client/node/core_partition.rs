@@ -1,4 +1,4 @@
-//! Keeps tasks off the processor cores that other tasks have for themselves.
+//! Keeps tasks off the CPU cores that other tasks have for themselves.
 
 use std::sync::Arc;
 use std::time::Duration;

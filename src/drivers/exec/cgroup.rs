@@ -19,7 +19,7 @@ use tumen_model::cluster::cores::{self, CoreSet};
 /// The controllers of version 1 in which tasks get a group. The last one has no limits; systemd
 /// finds the processes of a service by it.
 const CONTROLLERS: [&str; 6] = ["memory", "cpu", "cpuacct", CPUSET, "pids", "name=systemd"];
-/// The controller that limits tasks to some processor cores.
+/// The controller that limits tasks to some CPU cores.
 const CPUSET: &str = "cpuset";
 /// Stands for the process that moves itself, which may have another number in its namespace.
 pub(super) const THIS_PROCESS: u32 = 0;
@@ -52,7 +52,7 @@ pub(super) struct CgroupSpec {
     pub(super) supervisors: Cgroup,
     /// `None`: only measure.
     pub(super) limits: Option<Limits>,
-    /// The processor cores that the task has for itself. Empty: it may use any.
+    /// The CPU cores that the task has for itself. Empty: it may use any.
     pub(super) cores: CoreSet,
 }
 
@@ -176,7 +176,7 @@ impl Hierarchies {
         Cgroup { dirs, own: true }
     }
 
-    /// The root of the tree that limits tasks to some processor cores.
+    /// The root of the tree that limits tasks to some CPU cores.
     pub(super) fn cpuset(self) -> Option<PathBuf> {
         match self {
             Self::V1(mut mounts) => mounts.remove(CPUSET),
@@ -292,7 +292,7 @@ impl Cgroup {
         }
     }
 
-    /// Keeps the task off the processor cores that others have for themselves.
+    /// Keeps the task off the CPU cores that others have for themselves.
     pub(super) fn keep_off(&self, taken: &CoreSet) -> io::Result<()> {
         let mut dirs = self.dirs.iter().filter(|_| self.own);
         dirs.try_for_each(|dir| keep_off(dir, taken))

@@ -62,7 +62,7 @@ pub(super) struct LaunchSpec {
     /// `None`: the agent may not create cgroups.
     pub(super) cgroup: Option<CgroupSpec>,
     pub(super) isolation: Option<IsolationSpec>,
-    /// The processor cores that the task has for itself. Empty: it may use any.
+    /// The CPU cores that the task has for itself. Empty: it may use any.
     pub(super) cores: CoreSet,
     /// The network namespace that it shares with others.
     pub(super) network: Option<PathBuf>,

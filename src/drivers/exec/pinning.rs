@@ -1,4 +1,4 @@
-//! Pins tasks to their processor cores, also where they have no cgroup that does, and keeps others off
+//! Pins tasks to their CPU cores, also where they have no cgroup that does, and keeps others off
 //! these cores.
 
 use std::fs;
@@ -44,7 +44,7 @@ pub(super) fn pin(cores: &CoreSet) -> io::Result<()> {
     })
 }
 
-/// Gives a new cgroup of version 1 the processor cores and memory nodes of its parent: it accepts no
+/// Gives a new cgroup of version 1 the CPU cores and memory nodes of its parent: it accepts no
 /// process before it has some.
 pub(super) fn inherit_cpuset(dir: &Path) -> io::Result<()> {
     // Only version 1 has this file.
@@ -60,7 +60,7 @@ pub(super) fn inherit_cpuset(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The root of the cgroups that limit tasks to some processor cores.
+/// The root of the cgroups that limit tasks to some CPU cores.
 pub(crate) fn cpuset_root() -> Option<PathBuf> {
     Hierarchies::find().ok()?.cpuset()
 }

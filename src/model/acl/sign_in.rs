@@ -1,4 +1,4 @@
-//! Signing in with an identity from elsewhere: auth methods, binding rules, and the requests for
+//! Single sign-on (OIDC, JWT): auth methods, binding rules, and the requests for
 //! them.
 
 use std::collections::BTreeMap;

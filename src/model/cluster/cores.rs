@@ -1,4 +1,4 @@
-//! Processor cores that tasks have for themselves.
+//! CPU cores that tasks have for themselves.
 
 use std::collections::BTreeSet;
 

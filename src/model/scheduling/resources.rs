@@ -23,7 +23,7 @@ pub struct Resources {
     pub networks: Vec<Network>,
     #[serde(with = "Since::<3>")]
     pub devices: Vec<DeviceRequest>,
-    /// How many processor cores the task has for itself.
+    /// How many CPU cores the task has for itself.
     #[serde(with = "Since::<3>")]
     pub cores: u32,
     #[serde(with = "Since::<3>")]
@@ -193,7 +193,7 @@ pub struct AllocatedTask {
     /// The devices that it has for itself.
     #[serde(with = "Since::<3>")]
     pub devices: Vec<AllocatedDevices>,
-    /// The processor cores that it has for itself.
+    /// The CPU cores that it has for itself.
     #[serde(with = "Since::<3>")]
     pub cores: CoreSet,
 }
@@ -254,7 +254,7 @@ impl AllocatedResources {
         devices.flat_map(|d| &d.ids)
     }
 
-    /// The processor cores that no other allocation on the node may have.
+    /// The CPU cores that no other allocation on the node may have.
     pub fn cores(&self) -> impl Iterator<Item = u16> {
         self.tasks.values().flat_map(|t| &t.cores).copied()
     }
@@ -318,7 +318,7 @@ pub struct NodeUsage {
     pub ports_elsewhere: BTreeSet<(String, u16)>,
     /// The ids of devices in use.
     pub devices: BTreeSet<String>,
-    /// The processor cores that tasks have for themselves.
+    /// The CPU cores that tasks have for themselves.
     pub cores: CoreSet,
 }
 

@@ -1,4 +1,4 @@
-//! Tasks with processor cores of their own.
+//! Tasks with CPU cores of their own.
 
 use super::world::*;
 use tumen_model::job::JobSpec;

@@ -1,4 +1,4 @@
-//! Charts of the processor time and the memory that were used during the last hour.
+//! Charts of the CPU time and the memory that were used during the last hour.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

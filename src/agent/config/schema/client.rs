@@ -179,14 +179,12 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     (
         "client.reserved.cores",
-        Supported(
-            "The processor cores that are reserved and not available to tasks, such as `0-1,8`.",
-        ),
+        Supported("The CPU cores that are reserved and not available to tasks, such as `0-1,8`."),
     ),
     (
         "client.reservable_cores",
         Supported(
-            "The processor cores that tasks can have for themselves (`resources.cores`), such as `2-7`. Default: all that are not reserved.",
+            "The CPU cores that tasks can have for themselves (`resources.cores`), such as `2-7`. Default: all that are not reserved.",
         ),
     ),
     (
@@ -344,7 +342,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     (
         "client.ingress.http",
         Supported(
-            "The port for HTTP requests from outside, which go to the services that have tags for Traefik or Fabio. Default: none. Nomad does not have it.",
+            "The port of the ingress for HTTP requests, which go to the services that have tags for Traefik or Fabio. Default: none. Nomad does not have it.",
         ),
     ),
     ("client.ingress.https", Supported("The same with TLS.")),
@@ -356,9 +354,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     (
         "client.ingress.backend_ca_file",
-        Supported(
-            "The authorities of instances that speak HTTPS. Default: those that the machine trusts.",
-        ),
+        Supported("The CAs of instances that speak HTTPS. Default: those that the machine trusts."),
     ),
     (
         "client.ingress.backend_tls_skip_verify",
@@ -367,23 +363,21 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     (
         "client.ingress.acme.email",
         Supported(
-            "Gets certificates by ACME for the hosts that have routes only with TLS. The authority sends warnings to this address.",
+            "Gets certificates by ACME for the hosts that have routes only with TLS. The CA sends warnings to this address.",
         ),
     ),
     (
         "client.ingress.acme.directory",
-        Supported("The URL of the authority's directory. Default: that of Let's Encrypt."),
+        Supported("The URL of the CA's directory. Default: that of Let's Encrypt."),
     ),
     (
         "client.ingress.acme.ca_file",
-        Supported(
-            "The certificate of the authority's own server, if the machine does not trust it.",
-        ),
+        Supported("The certificate of the CA's own server, if the machine does not trust it."),
     ),
     (
         "client.ingress.acme.challenge",
         Supported(
-            "How the authority checks hosts: `http-01`, `tls-alpn-01` or `dns-01`. Default: `dns-01` with a `dns_webhook`, else `http-01`.",
+            "How the CA checks hosts: `http-01`, `tls-alpn-01` or `dns-01`. Default: `dns-01` with a `dns_webhook`, else `http-01`.",
         ),
     ),
     (

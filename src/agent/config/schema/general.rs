@@ -216,16 +216,16 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     (
         "tls.rpc",
         Supported(
-            "Agents speak mutual TLS with each other: the certificate of each must be of an authority in `ca_file`. Default `false`.",
+            "Agents speak mutual TLS with each other: the certificate of each must be of a CA in `ca_file`. Default `false`.",
         ),
     ),
     (
         "tls.ca_file",
-        Supported("The path of the certificates of the authorities that are trusted."),
+        Supported("The path of the certificates of the CAs that are trusted."),
     ),
     (
         "tls.cert_file",
-        Supported("The path of the agent's certificate, with those between it and its authority."),
+        Supported("The path of the agent's certificate, with those between it and its CA."),
     ),
     (
         "tls.key_file",
@@ -238,7 +238,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     (
         "tls.verify_server_hostname",
         Supported(
-            "Only agents whose certificate is for `server.<region>.nomad` may act as servers, and all others need one for `client.<region>.nomad`. Default `false`: every certificate of the authority is that of a server.",
+            "Only agents whose certificate is for `server.<region>.nomad` may act as servers, and all others need one for `client.<region>.nomad`. Default `false`: every certificate of the CA is that of a server.",
         ),
     ),
     (

@@ -319,12 +319,9 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     (
         "vault.ca_file",
-        Supported("The authority of Vault's certificate. Default: those that the machine trusts."),
+        Supported("The CA of Vault's certificate. Default: those that the machine trusts."),
     ),
-    (
-        "vault.ca_path",
-        Supported("A directory with such authorities."),
-    ),
+    ("vault.ca_path", Supported("A directory with such CAs.")),
     (
         "vault.cert_file",
         Supported("The certificate of the agent, if Vault wants one."),

@@ -31,7 +31,7 @@ commands! {
     }
 }
 
-/// Create a way to sign in with an identity from elsewhere
+/// Create an auth method for single sign-on (OIDC, JWT)
 #[derive(Debug, clap::Args)]
 pub struct CreateArgs {
     /// Name of the auth method

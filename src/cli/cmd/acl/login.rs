@@ -8,7 +8,7 @@ use crate::error::{CommandError, CommandResult, ErrorContext};
 use crate::http_client::Client;
 use tumen_dto::sign_in::{AuthMethodStub, LoginRequest};
 
-/// Sign in with an identity from elsewhere
+/// Get a token by single sign-on (OIDC, JWT)
 ///
 /// Prints a token of the cluster, which is valid for a limited time.
 #[derive(Debug, clap::Args)]

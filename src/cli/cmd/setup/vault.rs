@@ -27,7 +27,7 @@ pub struct VaultArgs {
     /// URL at which Vault reads the cluster's public keys [default: that of the agent]
     #[arg(long, value_name = "URL")]
     jwks_url: Option<String>,
-    /// Certificate of the authority that verifies this URL
+    /// Certificate of the CA that verifies this URL
     #[arg(long, value_name = "PATH")]
     jwks_ca_file: Option<PathBuf>,
     /// Path of the secrets engine (key-value, version 2)

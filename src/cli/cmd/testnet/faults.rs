@@ -87,7 +87,7 @@ pub struct SlowArgs {
     testnet: TestnetFlags,
 }
 
-/// Remove all faults of network, clocks, disks and processors
+/// Remove all faults of network, clocks, disks and CPUs
 ///
 /// Dead and paused nodes stay as they are: see `testnet start` and `testnet resume`.
 #[derive(Debug, clap::Args)]
@@ -127,7 +127,7 @@ pub struct DiskArgs {
 
 /// Keep the cores of nodes busy
 ///
-/// Each node gets threads that use as much processor time as they can.
+/// Each node gets threads that use as much CPU time as they can.
 #[derive(Debug, clap::Args)]
 #[command(after_help = NODES)]
 pub struct OverloadArgs {

@@ -127,7 +127,7 @@ pub struct UpArgs {
     /// with -mode=docker]
     #[arg(long, value_name = "NAME,…", value_parser = drivers)]
     driver: Option<Drivers>,
-    /// Let each client accept requests from outside, at the ports 8080 and 8443 of its address
+    /// Run the ingress on each client, at the ports 8080 and 8443 of its address
     #[arg(long)]
     ingress: bool,
     /// File that describes the testnet

@@ -25,7 +25,7 @@ pub struct CreateArgs {
     /// Domain of the cluster, for the names of the files and for -name-constraint
     #[arg(long, value_name = "DOMAIN", default_value = "nomad")]
     domain: String,
-    /// How many days the authority is valid
+    /// How many days the CA is valid
     #[arg(long, value_name = "N", default_value_t = 1825)]
     days: u32,
     /// Allow certificates only for the domain, localhost and -additional-domain
@@ -34,33 +34,33 @@ pub struct CreateArgs {
     /// Allow certificates for this domain, too; can be repeated
     #[arg(long, value_name = "DOMAIN")]
     additional_domain: Vec<String>,
-    /// Common name of the authority [default: a unique one]
+    /// Common name of the CA [default: a unique one]
     #[arg(long, value_name = "NAME")]
     common_name: Option<String>,
-    /// Country of the authority
+    /// Country of the CA
     #[arg(long, value_name = "CODE")]
     country: Option<String>,
-    /// Province or state of the authority
+    /// Province or state of the CA
     #[arg(long, value_name = "NAME")]
     province: Option<String>,
-    /// City of the authority
+    /// City of the CA
     #[arg(long, value_name = "NAME")]
     locality: Option<String>,
-    /// Street address of the authority
+    /// Street address of the CA
     #[arg(long, value_name = "TEXT")]
     street_address: Option<String>,
-    /// Postal code of the authority
+    /// Postal code of the CA
     #[arg(long, value_name = "CODE")]
     postal_code: Option<String>,
-    /// Organization of the authority
+    /// Organization of the CA
     #[arg(long, value_name = "NAME")]
     organization: Option<String>,
-    /// Organizational unit of the authority
+    /// Organizational unit of the CA
     #[arg(long, value_name = "NAME")]
     organizational_unit: Option<String>,
 }
 
-/// Show the certificate of an authority
+/// Show the certificate of a CA
 #[derive(Debug, clap::Args)]
 pub struct InfoArgs {
     /// Path of the certificate

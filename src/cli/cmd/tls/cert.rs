@@ -16,7 +16,7 @@ commands! {
     }
 }
 
-/// Create a certificate of the cluster's authority
+/// Create a certificate of the cluster's CA
 ///
 /// Writes REGION-server-DOMAIN.pem and REGION-server-DOMAIN-key.pem, or the same with `client` or
 /// `cli`. Existing files are never overwritten.
@@ -46,10 +46,10 @@ pub struct CreateArgs {
     /// Domain in the certificate's name; agents expect `nomad`
     #[arg(long, value_name = "DOMAIN", default_value = "nomad")]
     domain: String,
-    /// Certificate of the authority [default: DOMAIN-agent-ca.pem]
+    /// Certificate of the CA [default: DOMAIN-agent-ca.pem]
     #[arg(long, value_name = "PATH")]
     ca: Option<String>,
-    /// Key of the authority [default: DOMAIN-agent-ca-key.pem]
+    /// Key of the CA [default: DOMAIN-agent-ca-key.pem]
     #[arg(long, value_name = "PATH")]
     key: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Signing in with an identity from elsewhere.
+//! Single sign-on (OIDC, JWT).
 //!
 //! An [auth method](methods) says how the identity is proved, and [binding rules](rules) what its
 //! owner may do. The leader verifies the [identity](verify) and creates a token that expires.

@@ -1,4 +1,4 @@
-//! Signing in with an identity from elsewhere.
+//! Single sign-on (OIDC, JWT).
 
 mod assertion;
 

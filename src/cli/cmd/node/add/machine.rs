@@ -22,7 +22,7 @@ pub(super) struct Facts {
     pub(super) free: (u64, u64),
     /// The SHA-256 hash of the installed program.
     pub(super) program: String,
-    /// That of the authority of its cluster, if it belongs to a secure one.
+    /// That of the CA of its cluster, if it belongs to a secure one.
     pub(super) authority: String,
     /// The id of the token with which it joined.
     pub(super) token: String,
