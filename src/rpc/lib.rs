@@ -52,7 +52,9 @@ pub mod wire;
 
 pub use agent::{AgentApi, AgentError, AgentInfo, Health, KeyringOp, KeyringReport, MemberTls};
 pub use agent_log::{AgentStreams, LogFrames, LogOpen};
-pub use api::{Api, ApiError, Body, Call, CallResponse, Op, Query, QueryResponse, Read};
+pub use api::{
+    Api, ApiError, Body, Call, CallResponse, Op, Query, QueryResponse, Read, Reply, TypedRead, read,
+};
 pub use call_error::CallError;
 pub use caller_api::CallerApi;
 pub use conn_limiter::{ConnLimiter, ConnPermit};

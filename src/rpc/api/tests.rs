@@ -6,8 +6,9 @@ use super::*;
 use tumen_model::Level;
 use tumen_model::cluster::node::{DrainLimit, DrainSpec};
 use tumen_model::job::{JobSpec, JobType};
+use tumen_model::operation::*;
 use tumen_model::scheduling::view::Algorithm;
-use tumen_model::{AllocClientStatus, Eligibility, SmallMap};
+use tumen_model::{AllocClientStatus, AllocUpdate, Eligibility, SmallMap};
 
 fn uuid(n: u128) -> Uuid {
     Uuid::from_u128(n)
