@@ -15,6 +15,7 @@ mod quotas;
 mod snapshots;
 mod system_jobs;
 mod trust;
+mod typed_reads;
 mod variables;
 mod volumes;
 
