@@ -10,7 +10,7 @@ use tumen_model::scheduling::why::{
     AllocWhy, CheckWhy, LogTail, TaskWhy, Verdict, Why, logs_command,
 };
 use tumen_model::{Capability, Namespace, Purpose};
-use tumen_rpc::api::{Api, ApiError, Body, Query, QueryResponse, Read};
+use tumen_rpc::api::{Api, ApiError, Body, Query, QueryResponse, read};
 use tumen_rpc::node::{
     CheckStatus, NodeApi, NodeError, NodeRequest, NodeResponse, Nodes, StreamOpen, StreamOrigin,
 };
@@ -94,25 +94,24 @@ async fn client(
     stale: bool,
 ) -> Result<Arc<dyn NodeApi>, String> {
     let id = alloc.node;
-    let read = async |purpose, read| {
-        let query = Query {
-            stale,
-            purpose: Some(purpose),
-            ..Query::now(read)
-        };
-        api.read(query).await.map(|response| response.body)
+    let query = |purpose, read| Query {
+        stale,
+        purpose: Some(purpose),
+        ..Query::now(read)
     };
     let mut namespace = Namespace::from(namespace);
     if namespace.as_str().is_empty() {
-        let found = read(Purpose::Use(Capability::ReadLogs), Read::Alloc(alloc.id)).await;
-        if let Body::Alloc(Some(found)) = found.map_err(|error| error.to_string())? {
+        let purpose = Purpose::Use(Capability::ReadLogs);
+        let found = read::alloc(alloc.id).send(api, |read| query(purpose, read));
+        if let Some(found) = found.await.map_err(|error| error.to_string())?.value {
             namespace = found.namespace.clone();
         }
     }
     let purpose = Purpose::UseIn(namespace, Capability::ReadLogs);
-    match read(purpose, Read::Node(id)).await {
-        Ok(Body::Node(Some(node))) => Ok(nodes.node(id, node.rpc_addr)),
-        Ok(_) => Err(format!("node {id} is not known")),
+    let found = read::node(id).send(api, |read| query(purpose, read));
+    match found.await.map(|reply| reply.value) {
+        Ok(Some(node)) => Ok(nodes.node(id, node.rpc_addr)),
+        Ok(None) => Err(format!("node {id} is not known")),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -15,10 +15,9 @@ use super::error::HttpError;
 use super::identity;
 use tumen_dto::Rfc3339Time;
 use tumen_model::Timestamp;
-use tumen_model::acl::{AclObjects, AclRead};
 use tumen_model::error_chain;
 use tumen_model::glob;
-use tumen_rpc::{Body, Query, Read};
+use tumen_rpc::{Query, read};
 
 /// Where the lines go.
 pub trait AuditSink: Send + Sync {
@@ -143,15 +142,14 @@ async fn caller(ctx: &Ctx) -> Value {
     if !ctx.app.agent.info().acl_enabled {
         return Value::Null;
     }
-    let query = Query {
+    let query = |read| Query {
         caller: identity::page_viewer(&ctx.headers),
-        ..Query::stale(Read::Acl(AclRead::OwnToken))
+        ..Query::stale(read)
     };
-    let found = match ctx.app.api.read(query).await.map(|reply| reply.body) {
-        Ok(Body::Acl(objects)) => *objects,
-        Ok(_) | Err(_) => return json!({ "accessor_id": "", "name": "unknown token" }),
+    let Ok(reply) = read::acl_own_token().send(&*ctx.app.api, query).await else {
+        return json!({ "accessor_id": "", "name": "unknown token" });
     };
-    let AclObjects::Token(Some(token)) = found else {
+    let Some(token) = reply.value else {
         return json!({ "accessor_id": "anonymous", "name": "Anonymous Token" });
     };
     let created: Rfc3339Time = token.create_time.into();

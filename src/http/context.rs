@@ -17,7 +17,9 @@ use tokio_util::sync::CancellationToken;
 use tumen_env::TaskSet;
 use tumen_model::{Access, Caller, Namespace, Purpose, RequestId};
 use tumen_rpc::api::Part;
-use tumen_rpc::{ApiError, Body, Call, CallResponse, Op, Query, QueryResponse, Read};
+use tumen_rpc::{
+    ApiError, Call, CallResponse, Op, Query, QueryResponse, Read, Reply, TypedRead, read,
+};
 
 use super::App;
 use super::blocking;
@@ -112,8 +114,9 @@ impl Ctx {
     /// servers check the rights to everything that they do.
     pub(crate) async fn require(&self, access: Access) -> Result<(), HttpError> {
         if self.app.agent.info().acl_enabled {
-            let query = Query::stale(Read::Authorize(access));
-            self.app.api.read(query).await?;
+            read::authorize(access)
+                .send(&*self.app.api, Query::stale)
+                .await?;
         }
         Ok(())
     }
@@ -140,31 +143,42 @@ impl Ctx {
 
     /// Runs a query, which blocks if the parameters request it, and waits until there is memory for
     /// the response.
-    pub(crate) async fn read(&self, read: Read) -> Result<QueryResponse, HttpError> {
-        self.read_to(None, read).await
+    pub(crate) fn read<T>(
+        &self,
+        read: TypedRead<T>,
+    ) -> impl Future<Output = Result<Reply<T>, HttpError>> {
+        self.read_to(None, read)
     }
 
     /// [`read`](Self::read) for a purpose, to which the caller needs the right.
-    pub(crate) async fn read_to(
+    pub(crate) fn read_to<T>(
         &self,
         purpose: Option<Purpose>,
-        read: Read,
-    ) -> Result<QueryResponse, HttpError> {
-        let query = blocking::query(&self.params, &*self.app.env.entropy, read)?;
-        self.run(Query { purpose, ..query }).await
+        read: TypedRead<T>,
+    ) -> impl Future<Output = Result<Reply<T>, HttpError>> {
+        read.send_with(move |read| self.run(purpose, None, read))
     }
 
     /// [`read`](Self::read) of a list of which only a part is needed.
-    pub(crate) async fn read_part(
+    pub(crate) fn read_part<T>(
         &self,
+        part: Option<Part>,
+        read: TypedRead<T>,
+    ) -> impl Future<Output = Result<Reply<T>, HttpError>> {
+        read.send_with(move |read| self.run(None, part, read))
+    }
+
+    async fn run(
+        &self,
+        purpose: Option<Purpose>,
         part: Option<Part>,
         read: Read,
     ) -> Result<QueryResponse, HttpError> {
-        let query = blocking::query(&self.params, &*self.app.env.entropy, read)?;
-        self.run(Query { part, ..query }).await
-    }
-
-    async fn run(&self, query: Query) -> Result<QueryResponse, HttpError> {
+        let query = Query {
+            purpose,
+            part,
+            ..blocking::query(&self.params, &*self.app.env.entropy, read)?
+        };
         let reply = tokio::select! {
             biased;
             reply = self.app.api.read(query) => reply?,
@@ -178,12 +192,23 @@ impl Ctx {
     }
 
     /// Runs a query that never blocks.
-    pub(crate) async fn read_now(&self, read: Read) -> Result<QueryResponse, HttpError> {
-        self.read_now_to(None, read).await
+    pub(crate) fn read_now<T>(
+        &self,
+        read: TypedRead<T>,
+    ) -> impl Future<Output = Result<Reply<T>, HttpError>> {
+        self.read_now_to(None, read)
     }
 
     /// [`read_now`](Self::read_now) for a purpose, to which the caller needs the right.
-    pub(crate) async fn read_now_to(
+    pub(crate) fn read_now_to<T>(
+        &self,
+        purpose: Option<Purpose>,
+        read: TypedRead<T>,
+    ) -> impl Future<Output = Result<Reply<T>, HttpError>> {
+        read.send_with(move |read| self.run_now(purpose, read))
+    }
+
+    async fn run_now(
         &self,
         purpose: Option<Purpose>,
         read: Read,
@@ -292,25 +317,18 @@ impl Ctx {
     }
 }
 
-/// The error for a query result of the wrong type.
-pub(crate) fn unexpected_body(body: &Body) -> HttpError {
-    tracing::error!(target: "http", ?body, "query result has the wrong type");
-    HttpError::failed("the server sent a query result of the wrong type")
-}
-
 /// The error for a write result of the wrong type.
 pub(crate) fn unexpected_reply(reply: &CallResponse) -> HttpError {
     tracing::error!(target: "http", ?reply, "result of a write has the wrong type");
     HttpError::failed("the server sent a result of the wrong type")
 }
 
-/// Unwraps the body of a query result, which must be of the given type: `body!(reply, Jobs)`.
-macro_rules! body {
-    ($reply:expr, $variant:ident) => {
-        match $reply.body {
-            tumen_rpc::Body::$variant(value) => value,
-            other => return Err($crate::context::unexpected_body(&other)),
+impl<T> From<&Reply<T>> for Meta {
+    fn from(reply: &Reply<T>) -> Self {
+        Self {
+            index: reply.index,
+            contact: Some((reply.known_leader, reply.last_contact.as_millis())),
+            next_token: String::new(),
         }
-    };
+    }
 }
-pub(crate) use body;

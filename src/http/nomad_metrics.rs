@@ -13,7 +13,7 @@ use tumen_env::telemetry::metrics::Key;
 use tumen_env::timeout;
 use tumen_model::{AllocClientStatus, Allocation, Node, NodeId};
 use tumen_rpc::node::{AllocStats, HostStats, TaskStats};
-use tumen_rpc::{AgentInfo, Body, NodeApi, NodeRequest, NodeResponse, Query, Read};
+use tumen_rpc::{AgentInfo, NodeApi, NodeRequest, NodeResponse, Query, TypedRead, read};
 
 use super::App;
 
@@ -48,9 +48,9 @@ pub(super) async fn gauges(app: &App) -> Vec<(Key, f64)> {
 }
 
 /// The response to a read from the state of this agent or any server.
-async fn read(app: &App, read: Read) -> Option<Body> {
-    let response = within_timeout(app, app.own_api.read(Query::stale(read))).await;
-    response.map(|response| response.body)
+async fn read_stale<T>(app: &App, read: TypedRead<T>) -> Option<T> {
+    let response = within_timeout(app, read.send(&*app.own_api, Query::stale)).await;
+    response.map(|response| response.value)
 }
 
 async fn request(app: &App, client: &dyn NodeApi, request: NodeRequest) -> Option<NodeResponse> {
@@ -99,10 +99,10 @@ impl Gauges {
 
     /// The allocations of this node, and the resources that they leave.
     async fn add_node(&mut self, app: &App, id: NodeId) {
-        let Some(Body::Node(Some(node))) = read(app, Read::Node(id)).await else {
+        let Some(Some(node)) = read_stale(app, read::node(id)).await else {
             return;
         };
-        let Some(Body::Allocs(allocs)) = read(app, Read::NodeAllocs(id)).await else {
+        let Some(allocs) = read_stale(app, read::node_allocs(id)).await else {
             return;
         };
         self.add_node_usage(&node, &allocs);
@@ -170,7 +170,7 @@ impl Gauges {
     }
 
     async fn add_allocs(&mut self, app: &App, node: NodeId, client: &dyn NodeApi) {
-        let Some(Body::Allocs(mut allocs)) = read(app, Read::NodeAllocs(node)).await else {
+        let Some(mut allocs) = read_stale(app, read::node_allocs(node)).await else {
             return;
         };
         allocs.retain(|alloc| alloc.client_status == AllocClientStatus::Running);

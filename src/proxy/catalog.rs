@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tumen_env::{Env, TaskSet, timeout};
 use tumen_model::failpoints::Failpoint;
 use tumen_model::{Index, Namespace, ServiceRegistration};
-use tumen_rpc::api::{Api, Body, Query, Read};
+use tumen_rpc::api::{Api, Query, read};
 use tumen_rpc::watch_cache::{Source, WatchCache, Watched};
 
 /// How long one read waits for a change.
@@ -102,29 +102,23 @@ impl Source<ServiceName, Instances> for Servers {
             if min_index > 0 && Failpoint::NamesNotUpdated.is_active() {
                 std::future::pending::<()>().await;
             }
-            let query = Query {
-                min_index,
-                wait: READ_WAIT,
-                ..Query::stale(Read::Service {
-                    namespace: namespace.clone(),
-                    name: name.clone(),
+            let send = |stale| {
+                let read = read::service(namespace.clone(), name.clone());
+                read.send(&*self.0, move |read| Query {
+                    stale,
+                    min_index,
+                    wait: READ_WAIT,
+                    ..Query::now(read)
                 })
             };
             // A server that is behind may not know a service that just started. Later answers are
             // followed by newer ones anyway.
-            let first = self.0.read(Query {
-                stale: min_index > 0,
-                ..query.clone()
-            });
-            let mut response = first.await;
+            let mut response = send(min_index > 0).await;
             if response.is_err() && min_index == 0 {
-                response = self.0.read(query).await;
+                response = send(true).await;
             }
             match response {
-                Ok(response) => match response.body {
-                    Body::Services(instances) => Some((response.index, instances.into())),
-                    _ => None,
-                },
+                Ok(response) => Some((response.index, response.value.into())),
                 Err(error) => {
                     tracing::debug!(
                         target: "dns", service = %name, %namespace, %error,
@@ -144,7 +138,7 @@ pub(super) mod testing {
 
     use super::*;
     use tumen_model::{AllocId, JobId, NodeId, ServiceRegistration};
-    use tumen_rpc::api::{ApiError, Call, CallResponse, QueryResponse};
+    use tumen_rpc::api::{ApiError, Body, Call, CallResponse, QueryResponse, Read};
 
     /// An instance of the service `web`.
     pub fn instance(address: &str, node: u128, datacenter: &str) -> ServiceRegistration {

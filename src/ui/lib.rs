@@ -43,7 +43,7 @@ use tokio::sync::Semaphore;
 
 use tumen_dto::page::{ACT, Page, PageRequest, Pages, RUN, decoded};
 use tumen_env::Env;
-use tumen_rpc::{AgentApi, Api, ApiError, Body, CallResponse, CallerApi, Nodes};
+use tumen_rpc::{AgentApi, Api, ApiError, CallResponse, CallerApi, Nodes};
 
 use layout::Layout;
 use live::LiveStream;
@@ -289,25 +289,8 @@ async fn view(source: &Source, request: &PageRequest) -> Result<PageResult, Page
     Ok(view.into())
 }
 
-/// The error for a query result of the wrong type.
-fn unexpected(body: &Body) -> ApiError {
-    tracing::error!(target: "ui", ?body, "query result has the wrong type");
-    ApiError::Unavailable("the server sent a query result of the wrong type".to_string())
-}
-
 /// The error for the result of a write of the wrong type.
 fn unexpected_response(response: &CallResponse) -> ApiError {
     tracing::error!(target: "ui", ?response, "result of a write has the wrong type");
     ApiError::Unavailable("the server sent a result of the wrong type".to_string())
 }
-
-/// Unwraps the body of a query result, which must be of the given type.
-macro_rules! body {
-    ($reply:expr, $variant:ident) => {
-        match $reply.body {
-            tumen_rpc::Body::$variant(value) => value,
-            other => return Err($crate::unexpected(&other).into()),
-        }
-    };
-}
-pub(crate) use body;

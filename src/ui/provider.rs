@@ -16,7 +16,7 @@ use tumen_model::acl::sign_in::{
 };
 use tumen_model::acl::{AclObjects, AclRead, AclWrite};
 use tumen_model::{Caller, RequestId};
-use tumen_rpc::{ApiError, Body, Call, CallResponse, Op, Query, Read};
+use tumen_rpc::{ApiError, Call, CallResponse, Op, Query, read};
 
 pub(super) const BEGIN: &str = "/ui/sign-in/provider";
 pub(super) const END: &str = "/ui/settings/tokens";
@@ -26,13 +26,12 @@ const TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The names of the methods with which a browser can sign in.
 pub(super) async fn methods(ui: &Ui) -> Vec<String> {
-    let read = Query::stale(Read::Acl(AclRead::SignIn(SignInRead::Methods)));
-    let found = match ui.api.read(read).await.map(|response| response.body) {
-        Ok(Body::Acl(found)) => *found,
+    let read = read::acl(AclRead::SignIn(SignInRead::Methods));
+    let Ok(reply) = read.send(&*ui.api, Query::stale).await else {
         // Users can still sign in with a token.
-        Ok(_) | Err(_) => return Vec::new(),
+        return Vec::new();
     };
-    let AclObjects::SignIn(SignInObjects::Methods(found)) = found else {
+    let AclObjects::SignIn(SignInObjects::Methods(found)) = *reply.value else {
         return Vec::new();
     };
     let found = found.into_iter().filter(|m| m.kind == AuthKind::Oidc);

@@ -7,8 +7,8 @@ use maud::html;
 use super::format::{badge, encoded};
 use super::source::Source;
 use super::table::{Column, Table, text};
-use super::{PageError, PageResult, View, body};
-use tumen_rpc::Read;
+use super::{PageError, PageResult, View};
+use tumen_rpc::read;
 
 /// The maximum number of listed matches per type.
 const MATCHES_MAX: usize = 25;
@@ -47,7 +47,7 @@ async fn by_name(source: &Source, words: &str) -> Result<Vec<Match>, PageError> 
     let lower = words.to_lowercase();
     let is_match = |name: &str| name.to_lowercase().contains(&lower);
     let mut matches = Vec::new();
-    let jobs = body!(source.read(Read::Jobs { namespace: None }).await?, Jobs);
+    let jobs = source.read(read::jobs(None)).await?.value;
     for (job, _) in jobs.iter() {
         if is_match(job.spec.id.as_str()) || is_match(&job.spec.name) {
             matches.push(Match {
@@ -59,7 +59,7 @@ async fn by_name(source: &Source, words: &str) -> Result<Vec<Match>, PageError> 
             });
         }
     }
-    for node in body!(source.read(Read::Nodes).await?, Nodes) {
+    for node in source.read(read::nodes()).await?.value {
         if is_match(&node.name) {
             matches.push(Match {
                 kind: "client",
@@ -70,14 +70,14 @@ async fn by_name(source: &Source, words: &str) -> Result<Vec<Match>, PageError> 
             });
         }
     }
-    let mut services: Vec<String> = body!(
-        source.read(Read::Services { namespace: None }).await?,
-        Services
-    )
-    .into_iter()
-    .map(|s| s.name)
-    .filter(|name| is_match(name))
-    .collect();
+    let mut services: Vec<String> = source
+        .read(read::services(None))
+        .await?
+        .value
+        .into_iter()
+        .map(|s| s.name)
+        .filter(|name| is_match(name))
+        .collect();
     services.sort();
     services.dedup();
     matches.extend(services.into_iter().map(|name| Match {
@@ -109,7 +109,7 @@ async fn by_id(source: &Source, prefix: &str) -> Result<Vec<Match>, PageError> {
             });
         }
     };
-    for a in body!(source.read(Read::Allocs { namespace: None }).await?, Allocs) {
+    for a in source.read(read::allocs(None)).await?.value {
         add(
             "allocation",
             "allocations",
@@ -117,10 +117,10 @@ async fn by_id(source: &Source, prefix: &str) -> Result<Vec<Match>, PageError> {
             a.client_status.as_str(),
         );
     }
-    for n in body!(source.read(Read::Nodes).await?, Nodes) {
+    for n in source.read(read::nodes()).await?.value {
         add("client", "clients", n.id.to_string(), n.status.as_str());
     }
-    for e in body!(source.read(Read::Evals { namespace: None }).await?, Evals) {
+    for e in source.read(read::evals(None)).await?.value {
         add(
             "evaluation",
             "evaluations",
@@ -128,8 +128,8 @@ async fn by_id(source: &Source, prefix: &str) -> Result<Vec<Match>, PageError> {
             e.status.as_str(),
         );
     }
-    let deployments = source.read(Read::Deployments { namespace: None }).await?;
-    for d in body!(deployments, Deployments) {
+    let deployments = source.read(read::deployments(None)).await?;
+    for d in deployments.value {
         add(
             "deployment",
             "deployments",

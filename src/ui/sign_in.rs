@@ -5,9 +5,8 @@ use maud::{Markup, html};
 use super::format::encoded;
 use super::{PageError, Ui, View, provider};
 use tumen_dto::page::{Page, PageRequest};
-use tumen_model::acl::{AclObjects, AclRead};
 use tumen_model::{Caller, Secret};
-use tumen_rpc::{ApiError, Body, CallerApi, Query, Read};
+use tumen_rpc::{ApiError, CallerApi, Query, read};
 
 /// The address of the page.
 pub(super) const SIGN_IN: &str = "/ui/sign-in";
@@ -101,11 +100,8 @@ pub(super) async fn at_provider(ui: &Ui, request: &PageRequest) -> Result<Page, 
 /// Whether the token is valid.
 async fn token(ui: &Ui, secret: Secret) -> Result<(), ApiError> {
     let api = CallerApi::new(ui.api.clone(), Caller::Token(secret));
-    let read = Query::now(Read::Acl(AclRead::OwnToken));
-    match tumen_rpc::Api::read(&api, read).await?.body {
-        Body::Acl(objects) if matches!(*objects, AclObjects::Token(Some(_))) => Ok(()),
-        _ => Err(ApiError::Denied),
-    }
+    let own = read::acl_own_token().send(&api, Query::now).await?;
+    own.value.map(drop).ok_or(ApiError::Denied)
 }
 
 /// The page for a request that the viewer's token does not permit.

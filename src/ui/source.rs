@@ -16,7 +16,9 @@ use tumen_dto::explain;
 use tumen_env::timeout;
 use tumen_model::scheduling::why::{Subject, Verdict, Why};
 use tumen_model::{Access, Allocation, Index, Members, Node, NodeStatus, Timestamp};
-use tumen_rpc::{ApiError, Body, NodeRequest, NodeResponse, Query, QueryResponse, Read};
+use tumen_rpc::{
+    ApiError, NodeRequest, NodeResponse, Query, QueryResponse, Read, Reply, TypedRead, read,
+};
 
 use super::Ui;
 
@@ -54,9 +56,13 @@ struct Dependencies {
 
 impl Source {
     pub(super) async fn open(ui: Ui) -> Self {
-        let query = Query::stale(Read::Authorize(Access::ReadAgent));
+        let sees_members = !ui.agent.info().acl_enabled
+            || read::authorize(Access::ReadAgent)
+                .send(&*ui.api, Query::stale)
+                .await
+                .is_ok();
         Self {
-            sees_members: !ui.agent.info().acl_enabled || ui.api.read(query).await.is_ok(),
+            sees_members,
             local_changed: Mutex::new(Some(ui.agent.changed())),
             dependencies: Mutex::default(),
             ui,
@@ -77,16 +83,27 @@ impl Source {
         }
     }
 
-    /// [`read`](Self::read), with `none` for what the viewer may not see.
-    pub(super) async fn read_or(&self, read: Read, none: Body) -> Result<Body, ApiError> {
+    /// [`read`](Self::read), with an empty result for what the viewer may not see.
+    pub(super) async fn read_or_default<T: Default>(
+        &self,
+        read: TypedRead<T>,
+    ) -> Result<T, ApiError> {
         match self.read(read).await {
-            Err(ApiError::Denied) => Ok(none),
-            found => found.map(|found| found.body),
+            Err(ApiError::Denied) => Ok(T::default()),
+            found => found.map(|found| found.value),
         }
     }
 
     /// Runs a stale query, so that pages work without a leader.
-    pub(super) async fn read(&self, read: Read) -> Result<QueryResponse, ApiError> {
+    pub(super) fn read<T>(
+        &self,
+        read: TypedRead<T>,
+    ) -> impl Future<Output = Result<Reply<T>, ApiError>> {
+        read.send_with(move |read| self.run(read))
+    }
+
+    /// Runs the query, and records it as a dependency of the page.
+    async fn run(&self, read: Read) -> Result<QueryResponse, ApiError> {
         let reply = self
             .ui
             .api
@@ -132,9 +149,7 @@ impl Source {
 
     /// The nodes that are not down; `None` if the viewer may not see them.
     pub(super) async fn live_nodes(&self) -> Option<Vec<Arc<Node>>> {
-        let Body::Nodes(mut nodes) = self.read(Read::Nodes).await.ok()?.body else {
-            return None;
-        };
+        let mut nodes = self.read(read::nodes()).await.ok()?.value;
         nodes.retain(|node| node.status != NodeStatus::Down);
         Some(nodes)
     }
@@ -160,15 +175,10 @@ impl Source {
     /// problem, it is therefore updated like resource usage; otherwise only when the rest of the
     /// page changes.
     pub(super) async fn why(&self, subject: Subject) -> Result<Option<Box<Why>>, ApiError> {
-        let query = Query {
-            stale: true,
-            ..Query::now(Read::Explain(subject))
-        };
         let ui = &self.ui;
-        let reply = explain::explain(&*ui.api, &*ui.nodes, &*ui.env.clock, query).await?;
-        let Body::Why(why) = reply.body else {
-            return Err(super::unexpected(&reply.body));
-        };
+        let send =
+            |read| explain::explain(&*ui.api, &*ui.nodes, &*ui.env.clock, Query::stale(read));
+        let why = read::explain(subject).send_with(send).await?.value;
         self.dependencies.lock().samples |=
             why.as_ref().is_some_and(|why| why.verdict != Verdict::Fine);
         Ok(why)
@@ -176,13 +186,7 @@ impl Source {
 
     /// The node of an allocation, if it is still registered.
     pub(super) async fn node_of(&self, alloc: &Allocation) -> Option<Arc<Node>> {
-        match self.read(Read::Node(alloc.node_id)).await {
-            Ok(QueryResponse {
-                body: Body::Node(node),
-                ..
-            }) => node,
-            Ok(_) | Err(_) => None,
-        }
+        self.read(read::node(alloc.node_id)).await.ok()?.value
     }
 
     /// Waits until the data of the page has changed, or a query fails.

@@ -12,7 +12,7 @@ use tumen_gossip::{Key, PlainGossip};
 use tumen_model::cluster::member_name::RemovedAgents;
 use tumen_model::cluster::trust::Trust;
 use tumen_model::error_chain;
-use tumen_rpc::{Body, Query, Read, RpcTls};
+use tumen_rpc::{Query, RpcTls, read};
 
 /// How long a request waits for a change.
 const WAIT: Duration = Duration::from_secs(300);
@@ -39,14 +39,13 @@ impl Follower<'_> {
         // A server issues its own certificate, and writes that down as soon as there is a leader.
         let mut registered = self.renewal.issuer.is_none();
         loop {
-            let query = Query {
+            let query = |read| Query {
                 min_index: index,
                 wait,
-                ..Query::stale(Read::Trust)
+                ..Query::stale(read)
             };
-            let reply = self.renewal.api.read(query).await;
-            let Ok((changed, Body::Trust(trust))) = reply.map(|reply| (reply.index, reply.body))
-            else {
+            let reply = read::trust().send(&*self.renewal.api, query).await;
+            let Ok((changed, trust)) = reply.map(|reply| (reply.index, reply.value)) else {
                 // While there is no leader, or a server is older.
                 self.env.clock.sleep(RETRY).await;
                 continue;

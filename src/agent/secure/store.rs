@@ -8,7 +8,7 @@ use tumen_model::cluster::trust::Trust;
 use tumen_model::operation::{VariableWrite, WriteVariable};
 use tumen_model::variable::Items;
 use tumen_model::{Caller, Index, Namespace, RequestId, Variable, VariableMeta};
-use tumen_rpc::{Api, ApiError, Body, Call, CallResponse, Op, Query, Read};
+use tumen_rpc::{Api, ApiError, Call, CallResponse, Op, Query, read};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -27,34 +27,22 @@ impl Store {
 
     /// What all agents are to trust now.
     pub(super) async fn trust(&self) -> Result<Trust, ApiError> {
-        let found = self.api.read(Query::now(Read::Trust)).await?;
-        Ok(match found.body {
-            Body::Trust(trust) => trust,
-            _ => Trust::default(),
-        })
+        let found = read::trust().send(&*self.api, Query::now).await?;
+        Ok(found.value)
     }
 
     pub(super) async fn get(&self, path: String) -> Result<Option<Arc<Variable>>, ApiError> {
         let namespace = Namespace::default();
-        let read = Read::Variable { namespace, path };
-        let found = self.api.read(Query::now(read)).await?;
-        Ok(match found.body {
-            Body::Variable(found) => found,
-            _ => None,
-        })
+        let read = read::variable(namespace, path);
+        let found = read.send(&*self.api, Query::now).await?;
+        Ok(found.value)
     }
 
     /// Lists a directory as this server knows it: others may have changed it.
     pub(super) async fn list(&self, dir: &str) -> Result<Vec<VariableMeta>, ApiError> {
-        let read = Read::Variables {
-            namespace: Some(Namespace::default()),
-            prefix: dir.to_owned(),
-        };
-        let found = self.api.read(Query::stale(read)).await?;
-        Ok(match found.body {
-            Body::Variables(found) => found,
-            _ => Vec::new(),
-        })
+        let read = read::variables(Some(Namespace::default()), dir.to_owned());
+        let found = read.send(&*self.api, Query::stale).await?;
+        Ok(found.value)
     }
 
     pub(super) async fn put<const N: usize>(

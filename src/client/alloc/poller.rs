@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use tumen_env::task::backoff::Backoff;
 use tumen_model::{AllocClientStatus, Index, Node};
-use tumen_rpc::api::{Api, Body, ClientAllocs, Query, QueryResponse, Read};
+use tumen_rpc::api::{Api, ClientAllocs, Query, read};
 
 use super::diff as alloc_diff;
 use super::diff::AllocChange;
@@ -80,23 +80,14 @@ impl AllocPoller {
         if !*self.registered.borrow() {
             self.register().await?;
         }
-        let read = Read::ClientAllocs {
-            node: self.identity.id,
-            secret: self.identity.secret,
-            changes_only,
-        };
-        let query = Query {
+        let read = read::client_allocs(self.identity.id, self.identity.secret, changes_only);
+        let query = |read| Query {
             min_index,
             wait: POLL_WAIT,
             ..Query::now(read)
         };
-        match self.api.read(query).await {
-            Ok(QueryResponse {
-                body: Body::ClientAllocs(wanted),
-                index,
-                ..
-            }) => Some((wanted, index)),
-            Ok(_) => None,
+        match read.send(&*self.api, query).await {
+            Ok(reply) => Some((reply.value, reply.index)),
             Err(error) => {
                 tracing::warn!(
                     target: "client", %error,

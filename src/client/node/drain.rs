@@ -12,7 +12,7 @@ use tumen_env::{Env, timeout};
 use tumen_model::cluster::node::{DrainLimit, DrainSpec};
 use tumen_model::operation::{DrainNode, SetNodeEligibility};
 use tumen_model::{Eligibility, Index, Node, NodeId};
-use tumen_rpc::api::{Api, ApiError, Body, Op, Query, QueryResponse, Read};
+use tumen_rpc::api::{Api, ApiError, Op, Query, read};
 
 use crate::state_db::StateDb;
 use crate::{Client, servers::call};
@@ -174,19 +174,11 @@ async fn read_node(
     id: NodeId,
     index: Index,
 ) -> Result<(Option<Arc<Node>>, Index), ApiError> {
-    let query = Query {
+    let query = |read| Query {
         min_index: index,
         wait: if index > 0 { READ_WAIT } else { Duration::ZERO },
-        ..Query::now(Read::Node(id))
+        ..Query::now(read)
     };
-    match api.read(query).await? {
-        QueryResponse {
-            body: Body::Node(node),
-            index,
-            ..
-        } => Ok((node, index)),
-        other => Err(ApiError::Unknown(format!(
-            "expected a node, got: {other:?}"
-        ))),
-    }
+    let reply = read::node(id).send(api, query).await?;
+    Ok((reply.value, reply.index))
 }

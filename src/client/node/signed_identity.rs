@@ -18,7 +18,7 @@ use tumen_env::files::store::StoreError;
 use tumen_env::task::backoff::Backoff;
 use tumen_model::operation::NodeCredentials;
 use tumen_model::{Jwt, Timestamp};
-use tumen_rpc::api::{Api, Body, Query, Read};
+use tumen_rpc::api::{Api, Query, read};
 use tumen_rpc::node::NodeError;
 
 use crate::Identity;
@@ -78,8 +78,8 @@ impl NodeIdentity {
             secret: self.node.secret,
         };
         let failed = |why: String| NodeError::Failed(format!("no identity of the node: {why}"));
-        let response = self.api.read(Query::now(Read::NodeIdentity(from))).await;
-        let Body::Token(Some(token)) = response.map_err(|e| failed(e.to_string()))?.body else {
+        let response = read::node_identity(from).send(&*self.api, Query::now).await;
+        let Some(token) = response.map_err(|e| failed(e.to_string()))?.value else {
             return Err(failed("the servers did not send one".to_string()));
         };
         let saved = SavedIdentity {

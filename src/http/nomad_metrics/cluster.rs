@@ -2,33 +2,33 @@
 
 use std::sync::Arc;
 
-use super::{App, Gauges, read};
+use super::{App, Gauges, read_stale};
 use tumen_model::cluster::node::NodeStatus;
 use tumen_model::{EvalStatus, Evaluation, JobStatus, Timestamp};
 use tumen_rpc::api::JobList;
-use tumen_rpc::{AgentInfo, Body, Read};
+use tumen_rpc::{AgentInfo, read};
 
 impl Gauges {
     pub(super) async fn add_cluster(&mut self, app: &App, info: &AgentInfo) {
-        let Some(Body::Raft(raft)) = read(app, Read::Raft).await else {
+        let Some(raft) = read_stale(app, read::raft()).await else {
             return;
         };
         self.add(&[], &[("nomad.raft.appliedIndex", Some(raft.index as f64))]);
         if raft.leader != Some(info.rpc_addr) {
             return;
         }
-        if let Some(Body::Jobs(jobs)) = read(app, Read::Jobs { namespace: None }).await {
+        if let Some(jobs) = read_stale(app, read::jobs(None)).await {
             self.add_jobs(&jobs);
         }
-        if let Some(Body::Evals(evals)) = read(app, Read::Evals { namespace: None }).await {
+        if let Some(evals) = read_stale(app, read::evals(None)).await {
             self.add_evals(&evals, Timestamp(app.env.clock.wall()));
         }
-        if let Some(Body::Nodes(nodes)) = read(app, Read::Nodes).await {
+        if let Some(nodes) = read_stale(app, read::nodes()).await {
             let active = nodes.iter().filter(|n| n.status == NodeStatus::Ready);
             let active = Some(active.count() as f64);
             self.add(&[], &[("nomad.nomad.heartbeat.active", active)]);
         }
-        if let Some(Body::ClusterHealth(health)) = read(app, Read::ClusterHealth).await {
+        if let Some(health) = read_stale(app, read::cluster_health()).await {
             let tolerance = Some(f64::from(health.failure_tolerance));
             let values = [
                 ("nomad.nomad.autopilot.failure_tolerance", tolerance),

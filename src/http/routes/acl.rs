@@ -4,7 +4,7 @@ use axum::http::Method;
 use axum::response::Response;
 use uuid::Uuid;
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::page::{Key, Listing};
 use crate::respond::{self, Meta};
@@ -15,7 +15,7 @@ use tumen_model::acl::{
     AclObjects, AclPolicy, AclRead, AclRole, AclWrite, PolicyWorkload, RoleLink, TokenRequest,
 };
 use tumen_model::{Namespace, Secret};
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 use super::{as_value, id_of, list, sign_in, uuid_of};
 
@@ -55,20 +55,20 @@ pub(super) async fn acl(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
 async fn introduction(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_put()?;
     let request: dto::IntroductionRequest = ctx.decode_or_default()?;
-    let read = Read::Introduction(IntroductionRequest {
+    let read = read::introduction(IntroductionRequest {
         ttl: request.ttl.0,
         node_name: request.node_name,
         node_pool: request.node_pool,
     });
     let reply = ctx.read_now(read).await?;
-    let token = body!(reply, Token).ok_or_else(unexpected)?;
+    let token = reply.value.ok_or_else(unexpected)?;
     ctx.plain_json(&dto::IntroductionResponse { jwt: token.text })
 }
 
 pub(super) async fn read(ctx: &Ctx, read: AclRead) -> Result<(AclObjects, Meta), HttpError> {
-    let reply = ctx.read(Read::Acl(read)).await?;
-    let meta = Meta::of(&reply);
-    Ok((*body!(reply, Acl), meta))
+    let reply = ctx.read(read::acl(read)).await?;
+    let meta = Meta::from(&reply);
+    Ok((*reply.value, meta))
 }
 
 pub(super) async fn write(ctx: &Ctx, op: AclWrite) -> Result<(AclObjects, u64), HttpError> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::response::Response;
 use serde_json::Value;
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::fields::fields_of;
 use crate::page::{Key, Listing, Page};
@@ -16,7 +16,7 @@ use tumen_dto::convert;
 use tumen_model::operation::StopAlloc;
 use tumen_model::scheduling::why::Subject;
 use tumen_model::{AllocId, Allocation};
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 use super::{as_value, client, has_prefix, id_of, uuid_of, why, write_json};
 
@@ -26,9 +26,9 @@ pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     let part = Listing::of(&ctx.params)?.part();
     let part = part.filter(|_| ctx.params.text("prefix").is_empty());
     let namespace = ctx.namespaces();
-    let reply = ctx.read_part(part, Read::Allocs { namespace }).await?;
-    let meta = Meta::of(&reply);
-    stubs(ctx, &body!(reply, Allocs), meta)
+    let reply = ctx.read_part(part, read::allocs(namespace)).await?;
+    let meta = Meta::from(&reply);
+    stubs(ctx, &reply.value, meta)
 }
 
 /// Responds with a list of allocations, filtered and paged by the query parameters.
@@ -96,9 +96,9 @@ pub(super) async fn alloc(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> 
 async fn one(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let id: AllocId = uuid_of(id, "alloc")?;
-    let reply = ctx.read(Read::Alloc(id)).await?;
-    let meta = Meta::of(&reply);
-    match body!(reply, Alloc) {
+    let reply = ctx.read(read::alloc(id)).await?;
+    let meta = Meta::from(&reply);
+    match reply.value {
         Some(alloc) => ctx.row(&alloc, meta, &|a, out| write_json(&convert::alloc(a), out)),
         None => Err(HttpError::missing("alloc not found", meta)),
     }
@@ -107,12 +107,12 @@ async fn one(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
 async fn services(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let id: AllocId = uuid_of(id, "alloc")?;
-    let reply = ctx.read(Read::AllocServices(id)).await?;
-    let meta = Meta::of(&reply);
-    let services = body!(reply, Services);
+    let reply = ctx.read(read::alloc_services(id)).await?;
+    let meta = Meta::from(&reply);
+    let services = reply.value;
     if services.is_empty() {
-        let reply = ctx.read_now(Read::Alloc(id)).await?;
-        if body!(reply, Alloc).is_none() {
+        let reply = ctx.read_now(read::alloc(id)).await?;
+        if reply.value.is_none() {
             return Err(HttpError::missing("allocation not found", meta));
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::response::Response;
 
-use crate::context::{Ctx, body};
+use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::respond;
 use tumen_dto::operator::TlsAuthority;
@@ -12,7 +12,7 @@ use tumen_model::cluster::member_name::{MemberName, RemovedAgents};
 use tumen_model::cluster::trust::{AUTHORITIES, Order};
 use tumen_model::operation::VariableWrite;
 use tumen_model::{Access, Namespace};
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 use super::removal::{issued, order, write};
 
@@ -20,13 +20,10 @@ use super::removal::{issued, order, write};
 pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
     ctx.require(Access::Management).await?;
-    let read = Read::Variables {
-        namespace: Some(Namespace::default()),
-        prefix: AUTHORITIES.to_owned(),
-    };
-    let mut found = body!(ctx.read_now(read).await?, Variables);
+    let read = read::variables(Some(Namespace::default()), AUTHORITIES.to_owned());
+    let mut found = ctx.read_now(read).await?.value;
     found.sort_by_key(|meta| std::cmp::Reverse(meta.create_index));
-    let trust = body!(ctx.read_now(Read::Trust).await?, Trust);
+    let trust = ctx.read_now(read::trust()).await?.value;
     let removed: RemovedAgents = trust.removed.into_iter().collect();
     let mut issued = issued(ctx).await?;
     issued.retain(|one| !removed.includes(&MemberName::from(one.member.as_str())));
@@ -53,7 +50,7 @@ pub(super) async fn rotate(ctx: &Ctx) -> Result<Response, HttpError> {
         return Err(HttpError::bad_request(text));
     }
     if ctx.params.flag("finish", false)? {
-        let trust = body!(ctx.read_now(Read::Trust).await?, Trust);
+        let trust = ctx.read_now(read::trust()).await?.value;
         for old in trust.authorities.iter().skip(1) {
             write(ctx, format!("{AUTHORITIES}{old}"), VariableWrite::Delete).await?;
         }

@@ -3,12 +3,12 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use tumen_dto::convert;
 use tumen_dto::operator::AutopilotConfiguration;
 use tumen_model::operation::SetConfig;
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 /// `/v1/operator/autopilot/…`
 pub(super) async fn autopilot(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
@@ -16,14 +16,14 @@ pub(super) async fn autopilot(ctx: &Ctx, tail: &str) -> Result<Response, HttpErr
         "configuration" if ctx.is_put() => set_configuration(ctx).await,
         "configuration" => {
             ctx.require_get()?;
-            let reply = ctx.read_now(Read::AutopilotConfig).await?;
-            ctx.plain_json(&convert::autopilot_config(&body!(reply, AutopilotConfig)))
+            let reply = ctx.read_now(read::autopilot_config()).await?;
+            ctx.plain_json(&convert::autopilot_config(&reply.value))
         }
         "health" => {
             ctx.require_get()?;
-            let reply = ctx.read_now(Read::ClusterHealth).await?;
+            let reply = ctx.read_now(read::cluster_health()).await?;
             let region = ctx.app.agent.info().region.clone();
-            let health = convert::cluster_health(&body!(reply, ClusterHealth), &region);
+            let health = convert::cluster_health(&reply.value, &region);
             let mut response = ctx.plain_json(&health)?;
             if !health.healthy {
                 *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::context::{Ctx, body};
+use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::respond;
 use tumen_dto::client::*;
 use tumen_dto::convert;
 use tumen_model::{Access, AllocId, Allocation, Capability, NodeId, Purpose};
-use tumen_rpc::{NodeApi, NodeRequest, NodeResponse, Query, QueryResponse, Read};
+use tumen_rpc::{NodeApi, NodeRequest, NodeResponse, Query, TypedRead, read};
 
 use super::{alloc, alloc_snapshot, exec, fs};
 
@@ -56,23 +56,22 @@ async fn allocation(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
 
 /// Reads from any server, and from the leader only if the object was not found. This way logs and
 /// files can be read without a leader.
-async fn read_stale_first(
+async fn read_stale_first<T>(
     ctx: &Ctx,
     purpose: Option<Purpose>,
-    read: Read,
-    is_found: impl Fn(&QueryResponse) -> bool,
-) -> Result<QueryResponse, HttpError> {
-    let query = Query {
-        purpose,
-        ..Query::now(read)
+    read: TypedRead<Option<Arc<T>>>,
+) -> Result<Option<Arc<T>>, HttpError> {
+    let send = |stale| {
+        let purpose = purpose.clone();
+        read.clone().send(&*ctx.app.api, move |read| Query {
+            stale,
+            purpose,
+            ..Query::now(read)
+        })
     };
-    let stale = Query {
-        stale: true,
-        ..query.clone()
-    };
-    match ctx.app.api.read(stale).await {
-        Ok(reply) if is_found(&reply) => Ok(reply),
-        Ok(_) | Err(_) => Ok(ctx.app.api.read(query).await?),
+    match send(true).await {
+        Ok(reply) if reply.value.is_some() => Ok(reply.value),
+        Ok(_) | Err(_) => Ok(send(false).await?.value),
     }
 }
 
@@ -85,11 +84,8 @@ pub(super) async fn find(
     let unknown = || HttpError::not_found(format!("Unknown allocation \"{id}\""));
     let parsed: AllocId = id.parse().map_err(|_| unknown())?;
     let purpose = Some(Purpose::Use(capability));
-    let reply = read_stale_first(ctx, purpose, Read::Alloc(parsed), |a| {
-        matches!(a.body, tumen_rpc::Body::Alloc(Some(_)))
-    })
-    .await?;
-    let alloc = body!(reply, Alloc).ok_or_else(unknown)?;
+    let alloc = read_stale_first(ctx, purpose, read::alloc(parsed)).await?;
+    let alloc = alloc.ok_or_else(unknown)?;
     let purpose = Purpose::UseIn(alloc.namespace.clone(), capability);
     let client = client_of(ctx, alloc.node_id, Some(purpose)).await?;
     Ok((alloc, client))
@@ -105,11 +101,7 @@ async fn client_of(
     if info.node_id == Some(id) {
         return Ok(ctx.app.nodes.node(id, info.rpc_addr));
     }
-    let reply = read_stale_first(ctx, purpose, Read::Node(id), |a| {
-        matches!(a.body, tumen_rpc::Body::Node(Some(_)))
-    })
-    .await?;
-    match body!(reply, Node) {
+    match read_stale_first(ctx, purpose, read::node(id)).await? {
         Some(node) => Ok(ctx.app.nodes.node(id, node.rpc_addr)),
         None => Err(HttpError::not_found(format!("Unknown node {id}"))),
     }

@@ -8,13 +8,13 @@ use crate::error::HttpError;
 use crate::page::Listing;
 use crate::respond::Meta;
 use tumen_model::{Access, Capability};
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 const NOTHING: [(); 0] = [];
 
 /// Checks a permission, and blocks if the request is a blocking query.
 async fn read(ctx: &Ctx, access: Access) -> Result<Meta, HttpError> {
-    Ok(Meta::of(&ctx.read(Read::Authorize(access)).await?))
+    Ok(Meta::from(&ctx.read(read::authorize(access)).await?))
 }
 
 fn in_namespace(ctx: &Ctx, capability: Capability) -> Access {

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::page::{Key, Listing};
 use crate::respond::Meta;
@@ -11,7 +11,7 @@ use tumen_dto::deployment::*;
 use tumen_model::job::multiregion::MultiregionWrite;
 use tumen_model::operation::{PauseDeployment, PromoteDeployment, SetDeploymentHealth};
 use tumen_model::{AllocId, DeploymentId};
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 use super::{as_value, has_prefix, uuid_of, write_json};
 
@@ -20,13 +20,9 @@ pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let listing = Listing::of(&ctx.params)?;
     let matches = has_prefix(ctx, "deployment")?;
-    let reply = ctx
-        .read(Read::Deployments {
-            namespace: ctx.namespaces(),
-        })
-        .await?;
-    let meta = Meta::of(&reply);
-    let deployments = body!(reply, Deployments);
+    let reply = ctx.read(read::deployments(ctx.namespaces())).await?;
+    let meta = Meta::from(&reply);
+    let deployments = reply.value;
     let page = listing.page(
         deployments.iter().filter(|d| matches(d.id.0)),
         |d| Key::Created(d.create_index, d.id.0),
@@ -47,9 +43,9 @@ pub(super) async fn deployment(ctx: &Ctx, tail: &str) -> Result<Response, HttpEr
     if verb == "allocations" {
         ctx.require_get()?;
         let id: DeploymentId = uuid_of(id, "deployment")?;
-        let reply = ctx.read(Read::DeploymentAllocs(id)).await?;
-        let meta = Meta::of(&reply);
-        return super::alloc::stubs(ctx, &body!(reply, Allocs), meta);
+        let reply = ctx.read(read::deployment_allocs(id)).await?;
+        let meta = Meta::from(&reply);
+        return super::alloc::stubs(ctx, &reply.value, meta);
     }
     ctx.require_put()?;
     let op = match verb {
@@ -69,9 +65,9 @@ pub(super) async fn deployment(ctx: &Ctx, tail: &str) -> Result<Response, HttpEr
 async fn one(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let id: DeploymentId = uuid_of(id, "deployment")?;
-    let reply = ctx.read(Read::Deployment(id)).await?;
-    let meta = Meta::of(&reply);
-    match body!(reply, Deployment) {
+    let reply = ctx.read(read::deployment(id)).await?;
+    let meta = Meta::from(&reply);
+    match reply.value {
         Some(deployment) => ctx.json(&convert::deployment(&deployment), meta),
         None => Err(HttpError::missing("deployment not found", meta)),
     }

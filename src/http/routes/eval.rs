@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use axum::http::Method;
 use axum::response::Response;
 
+use crate::context::Ctx;
 use crate::context::unexpected_reply;
-use crate::context::{Ctx, body};
 use crate::error::HttpError;
 use crate::fields::fields_of;
 use crate::page::{Key, Listing, Page};
@@ -17,7 +17,7 @@ use tumen_dto::eval::{EvalDeleteRequest, EvalDeleteResponse};
 use tumen_model::scheduling::why::Subject;
 use tumen_model::text::filter::Filter;
 use tumen_model::{EvalId, Evaluation};
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 use super::{as_value, has_prefix, uuid_of, why, write_json};
 
@@ -38,10 +38,10 @@ pub(super) async fn list(ctx: &Ctx, tail: Option<&str>) -> Result<Response, Http
     let every = [job, status, ctx.params.text("prefix")] == [""; 3];
     let part = listing.part().filter(|_| every);
     let namespace = ctx.namespaces();
-    let reply = ctx.read_part(part, Read::Evals { namespace }).await?;
-    let meta = Meta::of(&reply);
+    let reply = ctx.read_part(part, read::evals(namespace)).await?;
+    let meta = Meta::from(&reply);
     let (known_leader, last_contact) = (reply.known_leader, reply.last_contact);
-    let evals = body!(reply, Evals);
+    let evals = reply.value;
     let page: Page<_> = listing.page(
         evals.iter().filter(|e| {
             matches(e.id.0)
@@ -109,7 +109,7 @@ async fn delete(ctx: &Ctx) -> Result<Response, HttpError> {
 async fn existing(ctx: &Ctx, named: &[String]) -> Result<Vec<EvalId>, HttpError> {
     let mut ids = BTreeSet::new();
     for id in named {
-        let found = body!(ctx.read_now(Read::Eval(uuid_of(id, "eval")?)).await?, Eval);
+        let found = ctx.read_now(read::eval(uuid_of(id, "eval")?)).await?.value;
         ids.insert(found.ok_or_else(|| HttpError::failed("eval not found"))?.id);
     }
     Ok(ids.into_iter().collect())
@@ -121,25 +121,11 @@ async fn deletable(ctx: &Ctx, filter: &str) -> Result<Vec<EvalId>, HttpError> {
         HttpError::bad_request(format!("failed to read filter expression: {error}"))
     };
     let filter = Filter::parse(filter).map_err(|error| invalid(&error))?;
-    let allocs = ctx
-        .read_now(Read::Allocs {
-            namespace: ctx.namespaces(),
-        })
-        .await?;
-    let used: BTreeSet<_> = body!(allocs, Allocs)
-        .iter()
-        .map(|alloc| alloc.eval_id)
-        .collect();
-    let evals = ctx
-        .read_now(Read::Evals {
-            namespace: ctx.namespaces(),
-        })
-        .await?;
+    let allocs = ctx.read_now(read::allocs(ctx.namespaces())).await?;
+    let used: BTreeSet<_> = allocs.value.iter().map(|alloc| alloc.eval_id).collect();
+    let evals = ctx.read_now(read::evals(ctx.namespaces())).await?;
     let mut ids = Vec::new();
-    for eval in body!(evals, Evals)
-        .iter()
-        .filter(|eval| !used.contains(&eval.id))
-    {
+    for eval in evals.value.iter().filter(|eval| !used.contains(&eval.id)) {
         let matches = filter.matches(&as_value(&convert::eval(eval)), fields_of::<EvalJson>());
         ids.extend(matches.map_err(|error| invalid(&error))?.then_some(eval.id));
     }
@@ -151,9 +137,9 @@ pub(super) async fn eval(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
     ctx.require_get()?;
     if let Some(id) = tail.strip_suffix("/allocations") {
         let id: EvalId = uuid_of(id, "eval")?;
-        let reply = ctx.read(Read::EvalAllocs(id)).await?;
-        let meta = Meta::of(&reply);
-        return super::alloc::stubs(ctx, &body!(reply, Allocs), meta);
+        let reply = ctx.read(read::eval_allocs(id)).await?;
+        let meta = Meta::from(&reply);
+        return super::alloc::stubs(ctx, &reply.value, meta);
     }
     if let Some(id) = tail.strip_suffix("/why") {
         let subject = Subject::Eval(uuid_of(id, "eval")?);
@@ -161,15 +147,14 @@ pub(super) async fn eval(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
     }
     let id: EvalId = uuid_of(tail, "eval")?;
     let related = ctx.params.flag("related", false)?;
-    let reply = ctx.read(Read::Eval(id)).await?;
-    let meta = Meta::of(&reply);
-    let Some(eval) = body!(reply, Eval) else {
+    let reply = ctx.read(read::eval(id)).await?;
+    let meta = Meta::from(&reply);
+    let Some(eval) = reply.value else {
         return Err(HttpError::missing("eval not found", meta));
     };
     let mut shown = convert::eval(&eval);
     if related {
-        let reply = ctx.read_now(Read::JobEvals(eval.job_key())).await?;
-        let all = body!(reply, Evals);
+        let all = ctx.read_now(read::job_evals(eval.job_key())).await?.value;
         shown.related_evals = related_to(&eval, all.iter().map(|e| &**e))
             .into_iter()
             .map(convert::eval_stub)

@@ -16,8 +16,8 @@ use crate::handle::StreamingResponse;
 use crate::respond;
 use tumen_dto::{convert, job};
 use tumen_model::event::{Event, EventFilter, EventObject, Topic};
-use tumen_rpc::Read;
-use tumen_rpc::api::{Api, ApiError, Body as ApiBody, Query};
+use tumen_rpc::api::{Api, ApiError, Query};
+use tumen_rpc::read;
 
 /// How often an idle stream has a sign of life.
 const HEARTBEAT: Duration = Duration::from_secs(30);
@@ -102,17 +102,12 @@ async fn read(
     filter: &EventFilter,
     first: bool,
 ) -> Result<(u64, Vec<Event>), ApiError> {
-    let query = Query {
+    let query = |read| Query {
         min_index: if first { 0 } else { filter.after },
         wait: HEARTBEAT * 10,
-        ..Query::stale(Read::Events(filter.clone()))
+        ..Query::stale(read)
     };
-    match api.read(query).await?.body {
-        ApiBody::Events { index, events } => Ok((index, events)),
-        _ => Err(ApiError::Unavailable(
-            "the server is too old for events".to_string(),
-        )),
-    }
+    Ok(read::events(filter.clone()).send(api, query).await?.value)
 }
 
 /// A line for each index.

@@ -20,8 +20,8 @@ use crate::respond;
 use crate::screen;
 use tumen_dto::client::{self as dto, ExecData, ExecResult};
 use tumen_model::{Allocation, Capability, JobKey, Purpose, Task};
-use tumen_rpc::Read;
 use tumen_rpc::node::{ExecInput, ExecOpen, ExecOutput, ExecStream};
+use tumen_rpc::{Read, read};
 
 use super::client::find;
 use super::id_of;
@@ -122,7 +122,7 @@ async fn open(ctx: &Ctx, id: String) -> Result<Session, HttpError> {
 async fn check_isolation(ctx: &Ctx, alloc: &Allocation, task: &Task) -> Result<(), HttpError> {
     if task.driver == "raw_exec" {
         let purpose = Purpose::Use(Capability::AllocNodeExec);
-        ctx.read_now_to(Some(purpose), Read::Alloc(alloc.id))
+        ctx.read_now_to(Some(purpose), read::alloc(alloc.id))
             .await?;
     }
     Ok(())

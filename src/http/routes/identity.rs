@@ -6,11 +6,11 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
-use crate::context::{Ctx, body};
+use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::respond::Meta;
 use tumen_model::acl::identity::{KeyAlgorithm, PublicKey};
-use tumen_rpc::api::Read;
+use tumen_rpc::api::read;
 
 /// How long a copy of the keys may be used: a new key signs tokens as soon as it exists.
 const CACHE: HeaderValue = HeaderValue::from_static("max-age=60");
@@ -25,9 +25,9 @@ pub(super) async fn well_known(ctx: &Ctx, document: &str) -> Result<Response, Ht
 }
 
 async fn keys(ctx: &Ctx) -> Result<Response, HttpError> {
-    let reply = ctx.read(Read::PublicKeys).await?;
-    let meta = Meta::of(&reply);
-    let keys = body!(reply, PublicKeys);
+    let reply = ctx.read(read::public_keys()).await?;
+    let meta = Meta::from(&reply);
+    let keys = reply.value;
     let keys: Vec<Value> = keys.keys.iter().map(key).collect();
     let mut response = ctx.json(&json!({ "keys": keys }), meta)?;
     response.headers_mut().insert(header::CACHE_CONTROL, CACHE);
@@ -36,8 +36,8 @@ async fn keys(ctx: &Ctx) -> Result<Response, HttpError> {
 
 /// Tells programs that speak OpenID Connect where the keys are.
 async fn discovery(ctx: &Ctx) -> Result<Response, HttpError> {
-    let reply = ctx.read(Read::PublicKeys).await?;
-    let issuer = body!(reply, PublicKeys).issuer;
+    let reply = ctx.read(read::public_keys()).await?;
+    let issuer = reply.value.issuer;
     if issuer.is_empty() {
         return Err(HttpError::not_found("OIDC Discovery endpoint disabled"));
     }

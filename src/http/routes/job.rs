@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::context::{Ctx, body};
+use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::fields::fields_of;
 use crate::page::{Key, Listing};
@@ -15,7 +15,7 @@ use tumen_dto::eval::Evaluation;
 use tumen_dto::job::job as job_json;
 use tumen_model::scheduling::why::Subject;
 use tumen_model::{Job, JobKey};
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 use super::{
     as_value, exec, id_of, job_write, jobspec, launch, list, scaling, service, versions, why,
@@ -106,9 +106,9 @@ async fn one(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
         return Box::pin(job_write::deregister(ctx, key)).await;
     }
     ctx.require_get()?;
-    let reply = ctx.read(Read::Job(key)).await?;
-    let meta = Meta::of(&reply);
-    match body!(reply, Job) {
+    let reply = ctx.read(read::job(key)).await?;
+    let meta = Meta::from(&reply);
+    match reply.value {
         Some(job) => ctx.row(&job, meta, &|job, out| write_json(&job_json(job), out)),
         None => Err(HttpError::missing("job not found", meta)),
     }
@@ -121,14 +121,10 @@ pub(super) async fn filtered(
 ) -> Result<Response, HttpError> {
     let listing = Listing::of(&ctx.params)?;
     let with_meta = ctx.params.flag("meta", false)?;
-    let reply = ctx
-        .read(Read::Jobs {
-            namespace: ctx.namespaces(),
-        })
-        .await?;
-    let meta = Meta::of(&reply);
+    let reply = ctx.read(read::jobs(ctx.namespaces())).await?;
+    let meta = Meta::from(&reply);
     let prefix = ctx.params.text("prefix");
-    let jobs = body!(reply, Jobs);
+    let jobs = reply.value;
     let page = listing.page_of_sorted(
         &jobs,
         |(job, _)| wanted(job) && job.spec.id.as_str().starts_with(prefix),
@@ -147,18 +143,18 @@ async fn subresource(ctx: &Ctx, key: JobKey, suffix: &str) -> Result<Response, H
     match suffix {
         "allocations" => {
             let all = ctx.params.flag("all", false)?;
-            let reply = ctx.read(Read::JobAllocs(key.clone())).await?;
-            let meta = Meta::of(&reply);
-            let mut allocs = body!(reply, Allocs);
+            let reply = ctx.read(read::job_allocs(key.clone())).await?;
+            let meta = Meta::from(&reply);
+            let mut allocs = reply.value;
             if !all && let Some(job) = current(ctx, key).await? {
                 allocs.retain(|alloc| alloc.belongs_to(&job));
             }
             super::alloc::stubs(ctx, &allocs, meta)
         }
         "evaluations" => {
-            let reply = ctx.read(Read::JobEvals(key)).await?;
-            let meta = Meta::of(&reply);
-            let evals = body!(reply, Evals);
+            let reply = ctx.read(read::job_evals(key)).await?;
+            let meta = Meta::from(&reply);
+            let evals = reply.value;
             let page = Listing::of(&ctx.params)?.keeping_order().page(
                 &evals,
                 |e| Key::Created(e.create_index, e.id.0),
@@ -171,9 +167,9 @@ async fn subresource(ctx: &Ctx, key: JobKey, suffix: &str) -> Result<Response, H
         }
         "deployments" | "deployment" => deployments(ctx, key, suffix == "deployment").await,
         "summary" => {
-            let reply = ctx.read(Read::JobSummary(key.clone())).await?;
-            let meta = Meta::of(&reply);
-            match body!(reply, Summary) {
+            let reply = ctx.read(read::job_summary(key.clone())).await?;
+            let meta = Meta::from(&reply);
+            match reply.value {
                 Some(summary) => ctx.json(&convert::job_summary(&key, &summary), meta),
                 None => Err(HttpError::missing("job not found", meta)),
             }
@@ -190,15 +186,15 @@ async fn subresource(ctx: &Ctx, key: JobKey, suffix: &str) -> Result<Response, H
 /// The job as it is now. An earlier one with the same name may have left allocations and
 /// deployments.
 pub(super) async fn current(ctx: &Ctx, key: JobKey) -> Result<Option<Arc<Job>>, HttpError> {
-    let reply = ctx.read_now(Read::Job(key)).await?;
-    Ok(body!(reply, Job))
+    let reply = ctx.read_now(read::job(key)).await?;
+    Ok(reply.value)
 }
 
 async fn deployments(ctx: &Ctx, key: JobKey, latest: bool) -> Result<Response, HttpError> {
     let all = ctx.params.flag("all", false)?;
-    let reply = ctx.read(Read::JobDeployments(key.clone())).await?;
-    let meta = Meta::of(&reply);
-    let mut deployments = body!(reply, Deployments);
+    let reply = ctx.read(read::job_deployments(key.clone())).await?;
+    let meta = Meta::from(&reply);
+    let mut deployments = reply.value;
     if !all && let Some(job) = current(ctx, key).await? {
         deployments.retain(|deployment| deployment.job_create_index == job.create_index);
     }
@@ -220,18 +216,12 @@ async fn submission(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
         ctx.params.text("version").parse().map_err(|_| {
             HttpError::bad_request("Unable to parse job submission version parameter")
         })?;
-    let reply = ctx
-        .read(Read::JobSubmission {
-            key: key.clone(),
-            version,
-        })
-        .await?;
-    let meta = Meta::of(&reply);
-    let Some(submission) = body!(reply, Submission) else {
+    let reply = ctx.read(read::job_submission(key.clone(), version)).await?;
+    let meta = Meta::from(&reply);
+    let Some(submission) = reply.value else {
         return Err(HttpError::missing("job source not found", meta));
     };
-    let reply = ctx.read_now(Read::JobVersions(key)).await?;
-    let versions = body!(reply, JobVersions);
+    let versions = ctx.read_now(read::job_versions(key)).await?.value;
     match versions.iter().find(|j| j.version == version) {
         Some(job) => ctx.json(&convert::submission(job, &submission), meta),
         None => Err(HttpError::missing("job source not found", meta)),
@@ -239,12 +229,12 @@ async fn submission(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
 }
 
 async fn services(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
-    let reply = ctx.read(Read::JobServices(key.clone())).await?;
-    let meta = Meta::of(&reply);
-    let services = body!(reply, Services);
+    let reply = ctx.read(read::job_services(key.clone())).await?;
+    let meta = Meta::from(&reply);
+    let services = reply.value;
     if services.is_empty() {
-        let reply = ctx.read_now(Read::Job(key)).await?;
-        if body!(reply, Job).is_none() {
+        let reply = ctx.read_now(read::job(key)).await?;
+        if reply.value.is_none() {
             return Err(HttpError::missing("job not found", meta));
         }
     }
@@ -253,9 +243,9 @@ async fn services(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
 
 /// The commands that a job's tasks offer.
 async fn actions(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
-    let reply = ctx.read(Read::Job(key.clone())).await?;
-    let meta = Meta::of(&reply);
-    match body!(reply, Job) {
+    let reply = ctx.read(read::job(key.clone())).await?;
+    let meta = Meta::from(&reply);
+    match reply.value {
         Some(job) => {
             let actions = convert::actions(&job).into_iter().map(|action| {
                 let (group, task) = (&action.task_group_name, &action.task_name);

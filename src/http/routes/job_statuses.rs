@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 
 use axum::http::Method;
 use axum::response::Response;
-use futures_util::future::select_all;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::as_value;
-use crate::context::{Ctx, body};
+use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::page::{Key, Listing};
 use crate::respond::Meta;
 use tumen_dto::job::job as job_json;
 use tumen_model::{Allocation, Capability, Deployment, Job, JobKey, Purpose};
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -47,36 +46,28 @@ pub(super) async fn statuses(ctx: &Ctx) -> Result<Response, HttpError> {
     };
     let named: Vec<_> = request.jobs.iter().map(key).collect();
     let namespace = ctx.namespaces().filter(|_| named.is_empty());
-    let reads = [
-        Read::Jobs {
-            namespace: namespace.clone(),
-        },
-        Read::Allocs {
-            namespace: namespace.clone(),
-        },
-        Read::Deployments { namespace },
-    ];
+    let jobs = read::jobs(namespace.clone());
+    let allocs = read::allocs(namespace.clone());
+    let deployments = read::deployments(namespace);
     let purpose = || Some(Purpose::Use(Capability::ReadJob));
     if ctx.params.get("index").is_some() {
-        select_all(
-            reads
-                .clone()
-                .map(|read| Box::pin(ctx.read_to(purpose(), read))),
-        )
-        .await
-        .0?;
+        tokio::select! {
+            biased;
+            changed = Box::pin(ctx.read_to(purpose(), jobs.clone())) => drop(changed?),
+            changed = Box::pin(ctx.read_to(purpose(), allocs.clone())) => drop(changed?),
+            changed = Box::pin(ctx.read_to(purpose(), deployments.clone())) => drop(changed?),
+        }
     }
-    let [jobs, allocs, deployments] = reads.map(|read| ctx.read_now_to(purpose(), read));
-    let (jobs, allocs, deployments) = tokio::try_join!(jobs, allocs, deployments)?;
+    let (jobs, allocs, deployments) = tokio::try_join!(
+        ctx.read_now_to(purpose(), jobs),
+        ctx.read_now_to(purpose(), allocs),
+        ctx.read_now_to(purpose(), deployments),
+    )?;
     let meta = Meta {
         index: jobs.index.max(allocs.index).max(deployments.index),
-        ..Meta::of(&jobs)
+        ..Meta::from(&jobs)
     };
-    let (jobs, allocs, deployments) = (
-        body!(jobs, Jobs),
-        body!(allocs, Allocs),
-        body!(deployments, Deployments),
-    );
+    let (jobs, allocs, deployments) = (jobs.value, allocs.value, deployments.value);
     let jobs = || jobs.iter().map(|(job, _)| job);
     let allocs = by_job(allocs.iter().map(|alloc| (alloc.job_key(), &**alloc)));
     let deployments = by_job(deployments.iter().map(|one| (one.job_key(), &**one)));

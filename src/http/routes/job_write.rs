@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::regions;
 use crate::respond::Meta;
@@ -16,7 +16,7 @@ use tumen_model::operation::{
     DeregisterJob, EvaluateJob, PlanJob, RegisterJob, RevertJob, SetJobStability,
 };
 use tumen_model::{Capability, JobKey, Purpose};
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 use super::jobspec;
 
@@ -103,8 +103,8 @@ async fn keep_resources(ctx: &Ctx, spec: &mut JobSpec) -> Result<(), HttpError> 
         id: spec.id.clone(),
     };
     let purpose = Some(Purpose::Use(Capability::RegisterJob));
-    let reply = ctx.read_now_to(purpose, Read::Job(key)).await?;
-    let Some(known) = body!(reply, Job) else {
+    let reply = ctx.read_now_to(purpose, read::job(key)).await?;
+    let Some(known) = reply.value else {
         return Ok(());
     };
     for group in &mut spec.groups {

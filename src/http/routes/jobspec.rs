@@ -14,7 +14,7 @@ use tumen_model::cluster::pool;
 use tumen_model::job::JobSpec;
 use tumen_model::job::validation_error;
 use tumen_model::{Access, Capability, Namespace};
-use tumen_rpc::{Body, Query, Read};
+use tumen_rpc::{Query, read};
 
 /// The names of the job file and its variables in error messages.
 const SOURCE_NAME: &str = "input.hcl";
@@ -106,18 +106,18 @@ async fn missing_parts(ctx: &Ctx, spec: &JobSpec) -> Vec<String> {
     let (id, namespace, pool) = (spec.id.as_str(), spec.namespace.as_str(), &spec.node_pool);
     let mut missing = Vec::new();
     if namespace != Namespace::default().as_str()
-        && let Ok(reply) = ctx.app.own_api.read(Query::stale(Read::Namespaces)).await
-        && let Body::Namespaces(all) = reply.body
-        && !all.iter().any(|known| known.name == spec.namespace)
+        && let Ok(reply) = read::namespaces()
+            .send(&*ctx.app.own_api, Query::stale)
+            .await
+        && !reply.value.iter().any(|known| known.name == spec.namespace)
     {
         missing.push(format!(
             "job {id:?} is in nonexistent namespace {namespace:?}"
         ));
     }
     if !pool::is_built_in(pool)
-        && let Ok(reply) = ctx.app.own_api.read(Query::stale(Read::Pools)).await
-        && let Body::Pools(pools) = reply.body
-        && !pools.iter().any(|known| known.name == *pool)
+        && let Ok(reply) = read::pools().send(&*ctx.app.own_api, Query::stale).await
+        && !reply.value.iter().any(|known| known.name == *pool)
     {
         missing.push(format!("job {id:?} is in nonexistent node pool {pool:?}"));
     }

@@ -5,14 +5,14 @@ use std::time::Duration;
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::context::{Ctx, body};
+use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::respond;
 use tumen_dto::join_token::{JoinToken as TokenJson, JoinTokenRequest};
 use tumen_model::cluster::join_token::{self, JoinToken, StoredToken};
 use tumen_model::operation::{VariableWrite, WriteVariable};
 use tumen_model::{Access, Namespace, Timestamp};
-use tumen_rpc::{Op, Read};
+use tumen_rpc::{Op, read};
 
 use super::removal::remove_joined;
 
@@ -101,16 +101,12 @@ async fn remove_expired(ctx: &Ctx) -> Result<(), HttpError> {
 
 /// All tokens with their ids.
 async fn tokens(ctx: &Ctx) -> Result<Vec<(String, StoredToken)>, HttpError> {
-    let read = Read::Variables {
-        namespace: Some(Namespace::default()),
-        prefix: join_token::DIRECTORY.to_owned(),
-    };
+    let read = read::variables(Some(Namespace::default()), join_token::DIRECTORY.to_owned());
     let mut tokens = Vec::new();
-    for meta in body!(ctx.read_now(read).await?, Variables) {
+    for meta in ctx.read_now(read).await?.value {
         let (namespace, path) = (meta.namespace, meta.path);
         let id = path.trim_start_matches(join_token::DIRECTORY).to_owned();
-        let reply = ctx.read_now(Read::Variable { namespace, path }).await?;
-        let found = body!(reply, Variable);
+        let found = ctx.read_now(read::variable(namespace, path)).await?.value;
         tokens.extend(found.and_then(|v| Some((id, StoredToken::read(&v.items)?))));
     }
     Ok(tokens)

@@ -3,7 +3,7 @@
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::page::Key;
 use crate::respond::{self, Meta};
@@ -11,7 +11,7 @@ use tumen_dto::convert;
 use tumen_dto::variable::{KeyringRotateResponse, RootKeyMeta};
 use tumen_model::Timestamp;
 use tumen_model::operation::{RemoveRootKey, RotateRootKey};
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 use super::uuid_of;
 
@@ -26,9 +26,9 @@ pub(super) async fn keyring(ctx: &Ctx, tail: &str) -> Result<Response, HttpError
 
 async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
-    let reply = ctx.read(Read::RootKeys).await?;
-    let meta = Meta::of(&reply);
-    let mut keys = body!(reply, RootKeys);
+    let reply = ctx.read(read::root_keys()).await?;
+    let meta = Meta::from(&reply);
+    let mut keys = reply.value;
     keys.sort_by_key(|key| (key.meta.create_time, key.meta.id));
     super::list::page_as(
         ctx,

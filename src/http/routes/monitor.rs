@@ -7,14 +7,14 @@ use axum::body::{Body, Bytes};
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
 
-use crate::context::{Ctx, body};
+use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::handle::StreamingResponse;
 use crate::{identity, respond};
 use tumen_dto::client::StreamFrame;
 use tumen_env::timeout;
 use tumen_model::Access;
-use tumen_rpc::{LogFrames, LogOpen, Read};
+use tumen_rpc::{LogFrames, LogOpen, Read, read};
 
 const HEARTBEAT: Duration = Duration::from_secs(10);
 
@@ -92,12 +92,14 @@ pub(super) async fn target(ctx: &Ctx) -> Result<SocketAddr, HttpError> {
     });
     let found = match (member, id.parse()) {
         _ if id == "leader" && own.server => agent.leader(),
-        _ if id == "leader" => body!(ctx.read_now(Read::Raft).await?, Raft).leader,
+        _ if id == "leader" => ctx.read_now(read::raft()).await?.value.leader,
         (Some(member), _) => Some(member.record.rpc_addr),
         // An agent with both roles is a member with the id of its server.
-        (None, Ok(node)) => {
-            body!(ctx.read_now(Read::Node(node)).await?, Node).map(|node| node.rpc_addr)
-        }
+        (None, Ok(node)) => ctx
+            .read_now(read::node(node))
+            .await?
+            .value
+            .map(|node| node.rpc_addr),
         (None, Err(_)) => None,
     };
     found.ok_or_else(|| HttpError::not_found(format!("Unknown node or server {id}")))

@@ -6,14 +6,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::page::Key;
 use crate::respond::{self, Meta};
 use tumen_dto::misc::{Namespace, NamespaceCapabilities, NamespaceNodePoolConfiguration};
 use tumen_model::Access;
 use tumen_model::namespace::{self, NamespaceNodePools, NamespaceSpec, NamespaceWrite};
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 fn to_dto(spec: NamespaceSpec) -> Namespace {
     let capabilities = spec.capabilities.map(|found| NamespaceCapabilities {
@@ -81,9 +81,9 @@ fn from_dto(wanted: Namespace) -> Result<NamespaceSpec, HttpError> {
 pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let prefix = ctx.params.text("prefix");
-    let reply = ctx.read(Read::Namespaces).await?;
-    let meta = Meta::of(&reply);
-    let all = body!(reply, Namespaces).into_iter();
+    let reply = ctx.read(read::namespaces()).await?;
+    let meta = Meta::from(&reply);
+    let all = reply.value.into_iter();
     let named = all.filter(|one| one.name.as_str().starts_with(prefix));
     super::list::page(ctx, named.map(to_dto), meta, |one| Key::Text(&one.name))
 }
@@ -102,9 +102,9 @@ pub(super) async fn one(ctx: &Ctx, name: Option<&str>) -> Result<Response, HttpE
     }
     ctx.require_get()?;
     ctx.require(Access::AnythingIn(name.into())).await?;
-    let reply = ctx.read(Read::Namespaces).await?;
-    let meta = Meta::of(&reply);
-    let mut all = body!(reply, Namespaces).into_iter();
+    let reply = ctx.read(read::namespaces()).await?;
+    let meta = Meta::from(&reply);
+    let mut all = reply.value.into_iter();
     match all.find(|one| one.name.as_str() == name) {
         Some(found) => ctx.json(&to_dto(found), meta),
         None => Err(HttpError::missing("Namespace not found", meta)),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::response::Response;
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::page::{Key, Listing};
 use crate::respond::Meta;
@@ -14,7 +14,7 @@ use tumen_model::cluster::node::{DrainLimit, DrainSpec};
 use tumen_model::operation::{DrainNode, SetNodeEligibility};
 use tumen_model::scheduling::why::Subject;
 use tumen_model::{Eligibility, NodeId};
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 use super::{as_value, has_prefix, removal, uuid_of, why, write_json};
 
@@ -35,9 +35,9 @@ pub(super) async fn filtered(
         os: ctx.params.flag("os", false)?,
     };
     let matches = has_prefix(ctx, "node")?;
-    let reply = ctx.read(Read::Nodes).await?;
-    let meta = Meta::of(&reply);
-    let nodes = body!(reply, Nodes);
+    let reply = ctx.read(read::nodes()).await?;
+    let meta = Meta::from(&reply);
+    let nodes = reply.value;
     let page = listing.page(
         nodes.iter().filter(|n| wanted(n) && matches(n.id.0)),
         |n| Key::Id(n.id.0),
@@ -87,9 +87,9 @@ pub(super) async fn node(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
 async fn one(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let id: NodeId = uuid_of(id, "node")?;
-    let reply = ctx.read(Read::Node(id)).await?;
-    let meta = Meta::of(&reply);
-    match body!(reply, Node) {
+    let reply = ctx.read(read::node(id)).await?;
+    let meta = Meta::from(&reply);
+    match reply.value {
         Some(node) => ctx.row(&node, meta, &|n, out| write_json(&convert::node(n), out)),
         None => Err(HttpError::missing("node not found", meta)),
     }
@@ -99,9 +99,9 @@ async fn one(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
 async fn allocations(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let id: NodeId = uuid_of(id, "node")?;
-    let reply = ctx.read(Read::NodeAllocs(id)).await?;
-    let meta = Meta::of(&reply);
-    let found = body!(reply, Allocs);
+    let reply = ctx.read(read::node_allocs(id)).await?;
+    let meta = Meta::from(&reply);
+    let found = reply.value;
     let listing = Listing::of(&ctx.params)?.keeping_order();
     let page = super::alloc::page(ctx, &listing, &found)?;
     ctx.rows(&page.items, meta.next(page.next_token), &|a, out| {

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::regions::other_servers;
 use crate::respond;
@@ -18,7 +18,7 @@ use tumen_model::Access;
 use tumen_model::operation::SetConfig;
 use tumen_model::scheduling::view::{Algorithm, Preemption, SchedulerConfig};
 use tumen_rpc::api::RaftView;
-use tumen_rpc::{CallResponse, Op, Query, Read};
+use tumen_rpc::{CallResponse, Op, Query, read};
 
 use super::{authority, autopilot, join_token, keyring, raft, removal, secure};
 
@@ -56,8 +56,8 @@ pub(super) async fn status(ctx: &Ctx, tail: &str) -> Result<Response, HttpError>
 /// The Raft cluster as a server sees it, for agents that are not servers. Everybody may know the
 /// addresses of the servers.
 async fn raft_view(ctx: &Ctx) -> Result<RaftView, HttpError> {
-    let reply = ctx.app.own_api.read(Query::now(Read::Raft)).await?;
-    Ok(body!(reply, Raft))
+    let reply = read::raft().send(&*ctx.app.own_api, Query::now).await?;
+    Ok(reply.value)
 }
 
 /// `/v1/regions`
@@ -127,7 +127,7 @@ pub(super) async fn operator(ctx: &Ctx, tail: &str) -> Result<Response, HttpErro
 /// block gets an identity, and agents log in with nothing else.
 async fn check_vault_identities(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
-    let reply = ctx.read(Read::Authorize(Access::ReadOperator)).await?;
+    let reply = ctx.read(read::authorize(Access::ReadOperator)).await?;
     let response = serde_json::json!({
         "Index": reply.index,
         "JobsWithoutVaultIdentity": [],
@@ -137,7 +137,7 @@ async fn check_vault_identities(ctx: &Ctx) -> Result<Response, HttpError> {
         "OutdatedNodes": [],
         "VaultTokens": [],
     });
-    ctx.json(&response, Meta::of(&reply))
+    ctx.json(&response, Meta::from(&reply))
 }
 
 async fn scheduler(ctx: &Ctx) -> Result<Response, HttpError> {
@@ -145,10 +145,10 @@ async fn scheduler(ctx: &Ctx) -> Result<Response, HttpError> {
         return set_scheduler(ctx).await;
     }
     ctx.require_get()?;
-    let reply = ctx.read(Read::SchedulerConfig).await?;
-    let meta = Meta::of(&reply);
+    let reply = ctx.read(read::scheduler_config()).await?;
+    let meta = Meta::from(&reply);
     let (known_leader, last_contact) = (reply.known_leader, reply.last_contact);
-    let config = body!(reply, SchedulerConfig);
+    let config = reply.value;
     let response = SchedulerConfigurationResponse {
         index: meta.index,
         known_leader,

@@ -9,13 +9,13 @@ use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
 use super::{job, node};
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::page::Key;
 use crate::respond::{self, Meta};
 use tumen_dto::node::NodePool;
 use tumen_model::cluster::pool;
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 pub(super) fn to_dto(pool: &pool::NodePool) -> NodePool {
     NodePool {
@@ -51,9 +51,9 @@ pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     }
     ctx.require_get()?;
     let prefix = ctx.params.text("prefix");
-    let reply = ctx.read(Read::Pools).await?;
-    let meta = Meta::of(&reply);
-    let pools = body!(reply, Pools);
+    let reply = ctx.read(read::pools()).await?;
+    let meta = Meta::from(&reply);
+    let pools = reply.value;
     let named = pools.iter().filter(|p| p.name.starts_with(prefix));
     super::list::page(ctx, named.map(to_dto), meta, |pool| Key::Text(&pool.name))
 }
@@ -72,12 +72,12 @@ pub(super) async fn one(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
         _ => ctx.require_get()?,
     }
     let reply = match part {
-        None => ctx.read(Read::Pools).await?,
+        None => ctx.read(read::pools()).await?,
         // Only the query for the nodes or jobs may block.
-        Some(_) => ctx.read_now(Read::Pools).await?,
+        Some(_) => ctx.read_now(read::pools()).await?,
     };
-    let meta = Meta::of(&reply);
-    let pools = body!(reply, Pools);
+    let meta = Meta::from(&reply);
+    let pools = reply.value;
     let Some(found) = pools.iter().find(|p| p.name == name) else {
         return Err(HttpError::missing("node pool not found", meta));
     };

@@ -7,14 +7,14 @@ use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
 use super::namespace::write;
-use crate::context::{Ctx, body};
+use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::page::Key;
 use crate::respond::Meta;
 use tumen_dto::quota::{QuotaLimit, QuotaResources, QuotaSpec, QuotaUsage};
 use tumen_model::namespace::NamespaceWrite;
 use tumen_model::quota::{self, Quota, QuotaAmounts};
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 /// The limit of a quota, or with other `amounts` what is used of it.
 fn limit(quota: &Quota, amounts: QuotaAmounts) -> QuotaLimit {
@@ -102,9 +102,9 @@ fn from_dto(ctx: &Ctx, wanted: QuotaSpec) -> Result<Quota, HttpError> {
 async fn read(ctx: &Ctx) -> Result<(Vec<quota::QuotaUsage>, Meta), HttpError> {
     ctx.require_get()?;
     let prefix = ctx.params.text("prefix");
-    let reply = ctx.read(Read::Quotas).await?;
-    let meta = Meta::of(&reply);
-    let mut all = body!(reply, Quotas);
+    let reply = ctx.read(read::quotas()).await?;
+    let meta = Meta::from(&reply);
+    let mut all = reply.value;
     all.retain(|one| one.quota.name.starts_with(prefix));
     Ok((all, meta))
 }

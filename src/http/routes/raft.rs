@@ -4,21 +4,21 @@ use axum::http::Method;
 use axum::response::Response;
 use uuid::Uuid;
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::respond;
 use tumen_dto::convert;
 use tumen_dto::operator::*;
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 /// `/v1/operator/raft/…`
 pub(super) async fn raft(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
     match tail {
         "configuration" => {
             ctx.require_get()?;
-            let reply = ctx.read_now(Read::Raft).await?;
+            let reply = ctx.read_now(read::raft()).await?;
             let region = ctx.app.agent.info().region.clone();
-            ctx.plain_json(&convert::raft(&body!(reply, Raft), &region))
+            ctx.plain_json(&convert::raft(&reply.value, &region))
         }
         "peer" => remove_peer(ctx).await,
         "transfer-leadership" => transfer_leadership(ctx).await,
@@ -60,8 +60,8 @@ async fn transfer_leadership(ctx: &Ctx) -> Result<Response, HttpError> {
     let to = match (ctx.params.text("id"), ctx.params.text("address")) {
         ("", "") => None,
         ("", address) => {
-            let reply = ctx.read_now(Read::Raft).await?;
-            let servers = body!(reply, Raft).servers;
+            let reply = ctx.read_now(read::raft()).await?;
+            let servers = reply.value.servers;
             let found = servers.iter().find(|s| s.addr.to_string() == address);
             let found = found.ok_or_else(|| {
                 HttpError::bad_request(format!(

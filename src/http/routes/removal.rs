@@ -3,7 +3,7 @@
 
 use axum::response::Response;
 
-use crate::context::{Ctx, body};
+use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::respond;
 use tumen_model::cluster::member_name::{MEMBER_ATTRIBUTE, REMOVED};
@@ -11,7 +11,7 @@ use tumen_model::cluster::trust::{CERTIFICATES, Order};
 use tumen_model::operation::{RotateRootKey, VariableWrite, WriteVariable};
 use tumen_model::variable::Items;
 use tumen_model::{Access, Namespace, NodeId, Timestamp};
-use tumen_rpc::{Op, Read};
+use tumen_rpc::{Op, read};
 
 use super::{node, uuid_of};
 
@@ -30,7 +30,7 @@ pub(super) async fn remove_node(ctx: &Ctx, id: &str) -> Result<Response, HttpErr
     ctx.require_put()?;
     ctx.require(Access::Management).await?;
     let id: NodeId = uuid_of(id, "node")?;
-    let found = body!(ctx.read_now(Read::Node(id)).await?, Node);
+    let found = ctx.read_now(read::node(id)).await?.value;
     let node = found.ok_or_else(|| HttpError::not_found("node not found"))?;
     let member = node.attributes.get(MEMBER_ATTRIBUTE).ok_or_else(|| {
         HttpError::bad_request(
@@ -65,7 +65,7 @@ pub(super) async fn remove_server(ctx: &Ctx, name: &str) -> Result<Response, Htt
     let all = issued(ctx).await?;
     let members = all.iter().filter(|one| one.is_server && one.agent == name);
     let members: Vec<_> = members.map(|one| one.member.clone()).collect();
-    let raft = body!(ctx.read_now(Read::Raft).await?, Raft);
+    let raft = ctx.read_now(read::raft()).await?.value;
     let peer = raft.servers.iter().find(|server| server.name == name);
     if members.is_empty() && peer.is_none() {
         return Err(HttpError::not_found(format!(
@@ -117,22 +117,16 @@ async fn replace_secrets(ctx: &Ctx, of_server: bool) -> Result<(), HttpError> {
 
 /// Lists the certificates that the cluster has issued.
 pub(super) async fn issued(ctx: &Ctx) -> Result<Vec<Issued>, HttpError> {
-    let read = Read::Variables {
-        namespace: Some(Namespace::default()),
-        prefix: CERTIFICATES.to_owned(),
-    };
+    let read = read::variables(Some(Namespace::default()), CERTIFICATES.to_owned());
     let mut all = Vec::new();
-    for meta in body!(ctx.read_now(read).await?, Variables) {
+    for meta in ctx.read_now(read).await?.value {
         let name = meta.path.trim_start_matches(CERTIFICATES);
         let Some((authority, member)) = name.split_once('/') else {
             continue;
         };
         let (authority, member) = (authority.to_owned(), member.to_owned());
         let (namespace, path) = (meta.namespace, meta.path);
-        let found = body!(
-            ctx.read_now(Read::Variable { namespace, path }).await?,
-            Variable
-        );
+        let found = ctx.read_now(read::variable(namespace, path)).await?.value;
         let Some(found) = found else { continue };
         let item = |name: &str| found.items.get(name).cloned().unwrap_or_default();
         all.push(Issued {

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 
-use crate::context::{Ctx, body};
+use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::page::Key;
 use crate::respond::Meta;
@@ -13,7 +13,7 @@ use tumen_model::job::scaling::ScalingNote;
 use tumen_model::job::value::plain_json;
 use tumen_model::operation::{NoteScaling, ScaleJob};
 use tumen_model::{Capability, Job, JobKey, Purpose};
-use tumen_rpc::{Op, Read};
+use tumen_rpc::{Op, read};
 
 use super::job_write::register_response;
 use super::{id_of, list};
@@ -62,17 +62,19 @@ pub(super) async fn scale(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError>
 /// `GET /v1/job/<id>/scale`
 pub(super) async fn status(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
     let purpose = || Some(Purpose::Use(Capability::ReadJobScaling));
-    let reply = ctx.read_to(purpose(), Read::JobAllocs(key.clone())).await?;
-    let meta = Meta::of(&reply);
-    let mut allocs = body!(reply, Allocs);
-    let reply = ctx.read_now_to(purpose(), Read::Job(key.clone())).await?;
-    let Some(job) = body!(reply, Job) else {
+    let reply = ctx
+        .read_to(purpose(), read::job_allocs(key.clone()))
+        .await?;
+    let meta = Meta::from(&reply);
+    let mut allocs = reply.value;
+    let reply = ctx.read_now_to(purpose(), read::job(key.clone())).await?;
+    let Some(job) = reply.value else {
         return Err(HttpError::missing("job not found", meta));
     };
     allocs.retain(|alloc| alloc.belongs_to(&job));
     // Servers of an older version have no events, and do not know the question.
-    let events = match ctx.read_now_to(purpose(), Read::ScalingEvents(key)).await {
-        Ok(reply) => body!(reply, ScalingEvents),
+    let events = match ctx.read_now_to(purpose(), read::scaling_events(key)).await {
+        Ok(reply) => reply.value,
         Err(error) => {
             tracing::debug!(target: "http", error = %error.text, "no scaling events");
             Default::default()
@@ -98,9 +100,9 @@ pub(super) async fn policies(ctx: &Ctx, tail: &str) -> Result<Response, HttpErro
         Some(_) => Capability::ReadScalingPolicy,
     };
     let purpose = Some(Purpose::Use(capability));
-    let reply = ctx.read_to(purpose, Read::Jobs { namespace }).await?;
-    let meta = Meta::of(&reply);
-    let jobs = body!(reply, Jobs);
+    let reply = ctx.read_to(purpose, read::jobs(namespace)).await?;
+    let meta = Meta::from(&reply);
+    let jobs = reply.value;
     let jobs = jobs.iter().map(|(job, _)| &**job).filter(|job| !job.stop);
     let all = jobs.flat_map(policies_of);
     if let Some(id) = wanted {
@@ -127,9 +129,9 @@ fn policies_of(job: &Job) -> impl Iterator<Item = Scaling<'_>> {
 pub(super) async fn policy_ids(ctx: &Ctx) -> Result<(Vec<String>, Meta), HttpError> {
     let purpose = Some(Purpose::Use(Capability::ListScalingPolicies));
     let namespace = ctx.namespaces();
-    let reply = ctx.read_now_to(purpose, Read::Jobs { namespace }).await?;
-    let meta = Meta::of(&reply);
-    let jobs = body!(reply, Jobs);
+    let reply = ctx.read_now_to(purpose, read::jobs(namespace)).await?;
+    let meta = Meta::from(&reply);
+    let jobs = reply.value;
     let jobs = jobs.iter().map(|(job, _)| &**job).filter(|job| !job.stop);
     let ids = jobs.flat_map(policies_of).map(|p| p.id().to_owned());
     Ok((ids.collect(), meta))

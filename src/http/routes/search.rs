@@ -5,15 +5,14 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use axum::response::Response;
 
-use crate::context::{Ctx, body};
+use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::respond::Meta;
 use tumen_dto::misc::{
     FuzzyMatch, FuzzySearchRequest, FuzzySearchResponse, SearchRequest, SearchResponse,
 };
 use tumen_model::{ConfigValue, Job};
-use tumen_rpc::Read;
-use tumen_rpc::api::{Body, QueryResponse};
+use tumen_rpc::{TypedRead, read};
 
 use super::{node, scaling, volume};
 
@@ -179,45 +178,45 @@ impl Matches {
 
     /// Reads the objects of a context that have names. `None`: there are none.
     async fn read(&mut self, ctx: &Ctx, context: &str) -> Result<Option<Meta>, HttpError> {
-        if ["evals", "deployment"].contains(&context) {
-            return Ok(None);
-        }
-        let Some(reply) = objects(ctx, context).await? else {
-            return Ok(None);
-        };
-        let meta = Meta::of(&reply);
-        match reply.body {
-            Body::Allocs(allocs) => {
-                for alloc in allocs {
+        let namespace = ctx.namespaces();
+        let mut meta = None;
+        match context {
+            "allocs" => {
+                for alloc in objects(ctx, read::allocs(namespace), &mut meta).await? {
                     let scope = [alloc.namespace.as_str(), &alloc.id.to_string()];
                     self.look_at("allocs", &alloc.name, &scope);
                 }
             }
-            Body::Jobs(jobs) => jobs.iter().for_each(|(job, _)| self.look_at_job(job)),
-            Body::Nodes(nodes) => {
-                for node in nodes {
+            "jobs" => {
+                let jobs = objects(ctx, read::jobs(namespace), &mut meta).await?;
+                jobs.iter().for_each(|(job, _)| self.look_at_job(job));
+            }
+            "nodes" => {
+                for node in objects(ctx, read::nodes(), &mut meta).await? {
                     let id = node.id.to_string();
                     self.look_at("nodes", &node.name, &[&id]);
                     self.look_at("classes", &node.node_class, &[&id]);
                 }
             }
-            Body::Pools(pools) => {
-                pools
-                    .iter()
-                    .for_each(|pool| self.look_at("node_pools", &pool.name, &[]));
+            "node_pools" => {
+                for pool in objects(ctx, read::pools(), &mut meta).await? {
+                    self.look_at("node_pools", &pool.name, &[]);
+                }
             }
-            Body::Namespaces(all) => {
-                all.iter()
-                    .for_each(|one| self.look_at("namespaces", one.name.as_str(), &[]));
+            "namespaces" => {
+                for one in newer_objects(ctx, read::namespaces(), &mut meta).await? {
+                    self.look_at("namespaces", one.name.as_str(), &[]);
+                }
             }
-            Body::Variables(all) => {
-                for one in all {
+            "vars" => {
+                let all = read::variables(namespace, String::new());
+                for one in newer_objects(ctx, all, &mut meta).await? {
                     self.look_at("vars", &one.path, &[one.namespace.as_str()]);
                 }
             }
             _ => {}
         }
-        Ok(Some(meta))
+        Ok(meta)
     }
 
     /// Looks at a job, and at all that has a name in it.
@@ -250,32 +249,26 @@ fn is_uuid_prefix(text: &str) -> bool {
     text.len() <= 36 && text.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-')
 }
 
-/// Reads the objects of a context. `None`: there are none.
-async fn objects(ctx: &Ctx, context: &str) -> Result<Option<QueryResponse>, HttpError> {
-    let namespace = ctx.namespaces();
-    let read = match context {
-        "allocs" => Read::Allocs { namespace },
-        "jobs" => Read::Jobs { namespace },
-        "nodes" => Read::Nodes,
-        "node_pools" => Read::Pools,
-        "evals" => Read::Evals { namespace },
-        "deployment" => Read::Deployments { namespace },
-        "vars" => Read::Variables {
-            namespace,
-            prefix: String::new(),
-        },
-        "namespaces" => Read::Namespaces,
-        _ => return Ok(None),
-    };
-    match ctx.read_now(read).await {
-        // A server of an older version has neither.
-        Err(error)
-            if ["vars", "namespaces"].contains(&context)
-                && error.status == StatusCode::BAD_REQUEST =>
-        {
-            Ok(None)
-        }
-        reply => reply.map(Some),
+/// Reads the objects of a context, and sets `meta`.
+async fn objects<T>(
+    ctx: &Ctx,
+    read: TypedRead<T>,
+    meta: &mut Option<Meta>,
+) -> Result<T, HttpError> {
+    let reply = ctx.read_now(read).await?;
+    *meta = Some(Meta::from(&reply));
+    Ok(reply.value)
+}
+
+/// [`objects`] that a server of an older version does not know; then there are none.
+async fn newer_objects<T>(
+    ctx: &Ctx,
+    read: TypedRead<Vec<T>>,
+    meta: &mut Option<Meta>,
+) -> Result<Vec<T>, HttpError> {
+    match objects(ctx, read, meta).await {
+        Err(error) if error.status == StatusCode::BAD_REQUEST => Ok(Vec::new()),
+        found => found,
     }
 }
 
@@ -289,21 +282,45 @@ async fn ids(ctx: &Ctx, context: &str) -> Result<(Vec<String>, Option<Meta>), Ht
         let (volumes, meta) = volume::read(ctx).await?;
         return Ok((texts(volumes.iter().map(|v| &v.id)), Some(meta)));
     }
-    let Some(reply) = objects(ctx, context).await? else {
-        return Ok((Vec::new(), None));
-    };
-    let meta = Meta::of(&reply);
+    let namespace = ctx.namespaces();
+    let mut meta = None;
     let ids = match context {
-        "allocs" => texts(body!(reply, Allocs).iter().map(|a| a.id)),
-        "jobs" => texts(body!(reply, Jobs).iter().map(|(j, _)| j.spec.id.clone())),
-        "nodes" => texts(body!(reply, Nodes).iter().map(|n| n.id)),
-        "node_pools" => texts(body!(reply, Pools).iter().map(|p| &p.name)),
-        "vars" => texts(body!(reply, Variables).iter().map(|v| &v.path)),
-        "evals" => texts(body!(reply, Evals).iter().map(|e| e.id)),
-        "namespaces" => texts(body!(reply, Namespaces).iter().map(|n| &n.name)),
-        _ => texts(body!(reply, Deployments).iter().map(|d| d.id)),
+        "allocs" => {
+            let all = objects(ctx, read::allocs(namespace), &mut meta).await?;
+            texts(all.iter().map(|a| a.id))
+        }
+        "jobs" => {
+            let all = objects(ctx, read::jobs(namespace), &mut meta).await?;
+            texts(all.iter().map(|(j, _)| j.spec.id.clone()))
+        }
+        "nodes" => {
+            let all = objects(ctx, read::nodes(), &mut meta).await?;
+            texts(all.iter().map(|n| n.id))
+        }
+        "node_pools" => {
+            let all = objects(ctx, read::pools(), &mut meta).await?;
+            texts(all.iter().map(|p| &p.name))
+        }
+        "vars" => {
+            let all =
+                newer_objects(ctx, read::variables(namespace, String::new()), &mut meta).await?;
+            texts(all.iter().map(|v| &v.path))
+        }
+        "evals" => {
+            let all = objects(ctx, read::evals(namespace), &mut meta).await?;
+            texts(all.iter().map(|e| e.id))
+        }
+        "namespaces" => {
+            let all = newer_objects(ctx, read::namespaces(), &mut meta).await?;
+            texts(all.iter().map(|n| &n.name))
+        }
+        "deployment" => {
+            let all = objects(ctx, read::deployments(namespace), &mut meta).await?;
+            texts(all.iter().map(|d| d.id))
+        }
+        _ => Vec::new(),
     };
-    Ok((ids, Some(meta)))
+    Ok((ids, meta))
 }
 
 fn texts(ids: impl Iterator<Item = impl ToString>) -> Vec<String> {

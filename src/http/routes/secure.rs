@@ -3,18 +3,18 @@
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::context::{CALL_TIMEOUT, Ctx, body, unexpected_reply};
+use crate::context::{CALL_TIMEOUT, Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::respond;
 use tumen_dto::acl::OPEN_POLICY;
 use tumen_dto::operator::{AgentTls, FirstSteps, FirstToken};
-use tumen_model::acl::{ANONYMOUS, AclObjects, AclPolicy, AclRead, AclWrite};
+use tumen_model::acl::{ANONYMOUS, AclPolicy, AclWrite};
 use tumen_model::cluster::member_name::WITHOUT_CERTIFICATE;
 use tumen_model::cluster::trust::FIRST_SERVER;
 use tumen_model::operation::{VariableWrite, WriteVariable};
 use tumen_model::variable::Items;
 use tumen_model::{Access, Caller, MemberStatus, Namespace, RequestId, Secret};
-use tumen_rpc::{Call, CallResponse, MemberTls, Op, Query, Read};
+use tumen_rpc::{Call, CallResponse, MemberTls, Op, Query, read};
 
 use super::removal::refuse_certificates;
 use super::uuid_of;
@@ -112,19 +112,15 @@ pub(super) async fn prepare(ctx: &Ctx) -> Result<Response, HttpError> {
 }
 
 async fn has_tokens(ctx: &Ctx) -> Result<bool, HttpError> {
-    let query = Query::now(Read::Acl(AclRead::Tokens));
-    let tokens = body!(ctx.app.own_api.read(query).await?, Acl);
-    Ok(!matches!(*tokens, AclObjects::Tokens(ref tokens) if tokens.is_empty()))
+    let tokens = read::acl_tokens().send(&*ctx.app.own_api, Query::now);
+    Ok(!tokens.await?.value.is_empty())
 }
 
 /// The server that makes the certificates of an open cluster. It stays the same after an interruption, as
 /// long as the others know it: two servers would make two clusters.
 async fn first_server(ctx: &Ctx) -> Result<String, HttpError> {
-    let read = Read::Variable {
-        namespace: Namespace::default(),
-        path: FIRST_SERVER.to_owned(),
-    };
-    let stored = body!(ctx.app.own_api.read(Query::now(read)).await?, Variable);
+    let read = read::variable(Namespace::default(), FIRST_SERVER.to_owned());
+    let stored = read.send(&*ctx.app.own_api, Query::now).await?.value;
     let stored = stored.and_then(|found| found.items.get("name").cloned());
     let members = ctx.app.agent.members();
     let mut servers: Vec<_> = members

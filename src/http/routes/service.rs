@@ -6,14 +6,14 @@ use axum::http::Method;
 use axum::response::Response;
 use sha2::{Digest, Sha256};
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::page::{Key, Listing};
 use crate::respond::{self, Meta};
 use tumen_dto::convert;
 use tumen_dto::service::*;
 use tumen_model::operation::DeleteService;
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 use super::{as_value, id_of};
 
@@ -22,9 +22,9 @@ pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let mut listing = Listing::of(&ctx.params)?;
     let namespace = ctx.namespaces();
-    let reply = ctx.read(Read::Services { namespace }).await?;
-    let meta = Meta::of(&reply);
-    let mut found = body!(reply, Services);
+    let reply = ctx.read(read::services(namespace)).await?;
+    let meta = Meta::from(&reply);
+    let mut found = reply.value;
     found.retain(|instance| instance.name.starts_with(ctx.params.text("prefix")));
     let mut tags: BTreeMap<(String, String), BTreeSet<String>> = BTreeMap::new();
     for instance in listing.take_filtered(found, |s| as_value(&convert::service(s)))? {
@@ -70,13 +70,10 @@ pub(super) async fn service(ctx: &Ctx, tail: &str) -> Result<Response, HttpError
     let listing = Listing::of(&ctx.params)?;
     let choose = choose(ctx)?;
     let reply = ctx
-        .read(Read::Service {
-            namespace: ctx.namespace(),
-            name: id_of(tail),
-        })
+        .read(read::service(ctx.namespace(), id_of(tail)))
         .await?;
-    let meta = Meta::of(&reply);
-    let services = body!(reply, Services);
+    let meta = Meta::from(&reply);
+    let services = reply.value;
     let page = listing.page(
         &services,
         |s| Key::Name(s.namespace.as_str(), &s.id),

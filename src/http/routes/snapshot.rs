@@ -8,14 +8,14 @@ use axum::response::Response;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::handle::StreamingResponse;
 use crate::respond::{self, Meta};
 use tumen_env::files::archive::{self, Archive};
 use tumen_model::Access;
 use tumen_model::operation::SnapshotChunk;
-use tumen_rpc::{CallResponse, Op, Query, Read};
+use tumen_rpc::{CallResponse, Op, Query, read};
 
 /// The timeout for saving and restoring.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -28,14 +28,15 @@ pub(super) async fn snapshot(ctx: &Ctx) -> Result<Response, HttpError> {
         return restore(ctx).await;
     }
     ctx.require_get()?;
-    let query = Query {
-        stale: ctx.params.stale()?,
+    let stale = ctx.params.stale()?;
+    let query = |read| Query {
+        stale,
         wait: TIMEOUT,
-        ..Query::now(Read::Snapshot)
+        ..Query::now(read)
     };
-    let reply = ctx.app.api.read(query).await?;
-    let meta = Meta::of(&reply);
-    let file = body!(reply, Snapshot);
+    let reply = read::snapshot().send(&*ctx.app.api, query).await?;
+    let meta = Meta::from(&reply);
+    let file = reply.value;
     let digest = HeaderValue::from_str(&archive::digest(&file))
         .map_err(|_| HttpError::failed("the digest is not a valid header value"))?;
     let mut response = respond::content("application/x-gzip", Body::from(file));

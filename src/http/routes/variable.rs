@@ -7,7 +7,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use uuid::Uuid;
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::page::{Key, Listing};
 use crate::respond::{self, Meta};
@@ -15,7 +15,7 @@ use tumen_dto::convert;
 use tumen_dto::variable::{Variable, VariableLock};
 use tumen_model::operation::{VariableWrite, WriteVariable};
 use tumen_model::variable::{Items, LOCK_DELAY, LOCK_TTL};
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 use super::{as_value, id_of};
 
@@ -23,13 +23,10 @@ use super::{as_value, id_of};
 pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let listing = Listing::of(&ctx.params)?;
-    let read = Read::Variables {
-        namespace: ctx.namespaces(),
-        prefix: ctx.params.text("prefix").to_string(),
-    };
+    let read = read::variables(ctx.namespaces(), ctx.params.text("prefix").to_string());
     let reply = ctx.read(read).await?;
-    let meta = Meta::of(&reply);
-    let found = body!(reply, Variables);
+    let meta = Meta::from(&reply);
+    let found = reply.value;
     let page = listing.page(
         found.iter().map(convert::variable_meta),
         |v| Key::Name(&v.namespace, &v.path),
@@ -55,9 +52,9 @@ pub(super) async fn variable(ctx: &Ctx, tail: &str) -> Result<Response, HttpErro
 
 async fn read(ctx: &Ctx, path: String) -> Result<Response, HttpError> {
     let namespace = ctx.namespace();
-    let reply = ctx.read(Read::Variable { namespace, path }).await?;
-    let meta = Meta::of(&reply);
-    match body!(reply, Variable) {
+    let reply = ctx.read(read::variable(namespace, path)).await?;
+    let meta = Meta::from(&reply);
+    match reply.value {
         Some(found) => ctx.json(&convert::variable(&found), meta),
         None => Err(HttpError::missing("variable not found", meta)),
     }

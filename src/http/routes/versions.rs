@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::http::Method;
 use axum::response::Response;
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::respond::Meta;
 use tumen_dto::convert;
@@ -15,7 +15,7 @@ use tumen_dto::jobs::{JobTagRequest, JobTagResponse, JobVersionsResponse};
 use tumen_model::job::diff;
 use tumen_model::operation::SetVersionTag;
 use tumen_model::{Capability, Job, JobKey, Purpose};
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 /// `GET /v1/job/<id>/versions`
 pub(super) async fn list(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> {
@@ -26,10 +26,10 @@ pub(super) async fn list(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> 
     let diffs = ctx.params.flag("diffs", false).map_err(as_500)?;
     let base = ctx.params.number("diff_version").map_err(as_500)?;
     let tag = ctx.params.text("diff_tag");
-    let reply = ctx.read(Read::JobVersions(key)).await?;
-    let meta = Meta::of(&reply);
+    let reply = ctx.read(read::job_versions(key)).await?;
+    let meta = Meta::from(&reply);
     let (known_leader, last_contact) = (reply.known_leader, reply.last_contact);
-    let versions = body!(reply, JobVersions);
+    let versions = reply.value;
     if versions.is_empty() {
         return Err(HttpError::missing("job versions not found", meta));
     }
@@ -97,8 +97,8 @@ pub(super) async fn tag(ctx: &Ctx, path: JobKey) -> Result<Response, HttpError> 
         None
     } else {
         let request: JobTagRequest = ctx.decode()?;
-        let reply = ctx.read_now_to(purpose(), Read::Job(key.clone())).await?;
-        let latest = body!(reply, Job).map_or(0, |job| job.version);
+        let reply = ctx.read_now_to(purpose(), read::job(key.clone())).await?;
+        let latest = reply.value.map_or(0, |job| job.version);
         let version = if request.latest {
             latest
         } else {
@@ -115,8 +115,10 @@ pub(super) async fn tag(ctx: &Ctx, path: JobKey) -> Result<Response, HttpError> 
     let CallResponse::Done { index } = reply else {
         return Err(unexpected_reply(&reply));
     };
-    let reply = ctx.read_now_to(purpose(), Read::JobVersions(key)).await?;
-    let versions = body!(reply, JobVersions);
+    let versions = ctx
+        .read_now_to(purpose(), read::job_versions(key))
+        .await?
+        .value;
     let mut tags = versions.iter().filter_map(|job| job.version_tag.as_ref());
     let tag = tags.find(|tag| tag.name == name);
     let response = JobTagResponse {

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::client::unexpected;
 use super::{csi, volume_claim};
-use crate::context::{Ctx, body};
+use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::page::Key;
 use crate::respond::Meta;
@@ -19,7 +19,7 @@ use tumen_dto::client::IndexOnly;
 use tumen_dto::volume::{HostVolume, HostVolumeRequest, HostVolumeResponse, VolumeCapability};
 use tumen_model::volume::CreatedVolume;
 use tumen_model::{Capability, Namespace, Node, NodeId, NodeStatus, Purpose, Timestamp};
-use tumen_rpc::{NodeRequest, NodeResponse, Query, Read};
+use tumen_rpc::{NodeRequest, NodeResponse, Query, read};
 
 /// How long a request waits until the node has registered its volumes again.
 const REGISTRATION_MAX: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ async fn check_access(
     if checked.is_none_or(|namespace| namespace.as_str() != volume.namespace) {
         let purpose = Purpose::UseIn(volume.namespace.as_str().into(), capability);
         // The servers decide by the purpose; there is no such node.
-        let nobody = Read::Node(NodeId(Uuid::nil()));
+        let nobody = read::node(NodeId(Uuid::nil()));
         ctx.read_now_to(Some(purpose), nobody).await?;
     }
     Ok(())
@@ -99,10 +99,10 @@ pub(super) async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
 /// The volumes in the requested namespace that the caller may read.
 pub(super) async fn read(ctx: &Ctx) -> Result<(Vec<HostVolume>, Meta), HttpError> {
     let purpose = purpose(ctx, Capability::HostVolumeRead);
-    let reply = ctx.read_to(purpose, Read::Nodes).await?;
-    let (meta, namespace) = (Meta::of(&reply), ctx.namespaces());
+    let reply = ctx.read_to(purpose, read::nodes()).await?;
+    let (meta, namespace) = (Meta::from(&reply), ctx.namespaces());
     let mut volumes = Vec::new();
-    for node in &body!(reply, Nodes) {
+    for node in &reply.value {
         for volume in &node.created_volumes {
             let checked = check_access(ctx, volume, Capability::HostVolumeRead).await;
             if checked.is_ok()
@@ -124,9 +124,9 @@ pub(super) async fn volume(ctx: &Ctx, tail: &str) -> Result<Response, HttpError>
         Some(("host", id)) => {
             ctx.require_get()?;
             let purpose = purpose(ctx, Capability::HostVolumeRead);
-            let reply = ctx.read_to(purpose, Read::Nodes).await?;
-            let meta = Meta::of(&reply);
-            match find(&body!(reply, Nodes), id) {
+            let reply = ctx.read_to(purpose, read::nodes()).await?;
+            let meta = Meta::from(&reply);
+            match find(&reply.value, id) {
                 Some((node, volume)) => {
                     check_access(ctx, &volume, Capability::HostVolumeRead).await?;
                     ctx.json(&to_dto(&node, &volume), meta)
@@ -208,8 +208,8 @@ async fn check_namespace(ctx: &Ctx, name: &Namespace) -> Result<(), HttpError> {
     if *name == Namespace::default() {
         return Ok(());
     }
-    let reply = ctx.read_now(Read::Namespaces).await?;
-    if body!(reply, Namespaces).iter().any(|one| one.name == *name) {
+    let reply = ctx.read_now(read::namespaces()).await?;
+    if reply.value.iter().any(|one| one.name == *name) {
         return Ok(());
     }
     let text = format!("the volume is in nonexistent namespace {:?}", name.as_str());
@@ -245,8 +245,10 @@ async fn choose_node(
     wanted: &HostVolume,
     purpose: &Purpose,
 ) -> Result<Arc<Node>, HttpError> {
-    let reply = ctx.read_now_to(Some(purpose.clone()), Read::Nodes).await?;
-    let mut nodes = body!(reply, Nodes);
+    let mut nodes = ctx
+        .read_now_to(Some(purpose.clone()), read::nodes())
+        .await?
+        .value;
     if !wanted.node_id.is_empty() {
         let found = nodes
             .into_iter()
@@ -280,15 +282,15 @@ async fn await_node<T>(
     let deadline = ctx.app.env.clock.now() + REGISTRATION_MAX;
     let mut index = 0;
     while ctx.app.env.clock.now() < deadline {
-        let query = Query {
+        let query = |read| Query {
             min_index: index,
             wait: Duration::from_secs(1),
             purpose: Some(purpose.clone()),
-            ..Query::now(Read::Node(node))
+            ..Query::now(read)
         };
-        let reply = ctx.app.api.read(query).await?;
+        let reply = read::node(node).send(&*ctx.app.api, query).await?;
         index = reply.index;
-        let known = body!(reply, Node);
+        let known = reply.value;
         if let Some(known) = &known
             && let Some(found) = check(known)
         {
@@ -300,15 +302,17 @@ async fn await_node<T>(
 
 async fn delete(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
     let purpose = Purpose::UseIn(ctx.namespace(), Capability::HostVolumeDelete);
-    let reply = ctx.read_now_to(Some(purpose.clone()), Read::Nodes).await?;
-    let nodes = body!(reply, Nodes);
+    let reply = ctx
+        .read_now_to(Some(purpose.clone()), read::nodes())
+        .await?;
+    let nodes = reply.value;
     let (node, volume) =
         find(&nodes, id).ok_or_else(|| HttpError::not_found("volume not found"))?;
     check_access(ctx, &volume, Capability::HostVolumeDelete).await?;
-    let reply = ctx
-        .read_now_to(Some(purpose.clone()), Read::NodeAllocs(node.id))
-        .await?;
-    let allocs = body!(reply, Allocs);
+    let allocs = ctx
+        .read_now_to(Some(purpose.clone()), read::node_allocs(node.id))
+        .await?
+        .value;
     let user = allocs.iter().find(|alloc| {
         let volumes = alloc.task_group().map_or(&[][..], |group| &group.volumes);
         let mut sources = volumes.iter().map(|v| v.source_of(alloc.index()));

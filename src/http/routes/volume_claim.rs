@@ -4,7 +4,7 @@ use axum::http::Method;
 use axum::response::Response;
 use uuid::Uuid;
 
-use crate::context::{Ctx, body, unexpected_reply};
+use crate::context::{Ctx, unexpected_reply};
 use crate::error::HttpError;
 use crate::page::Key;
 use crate::respond::{self, Meta};
@@ -12,7 +12,7 @@ use tumen_dto::volume::VolumeClaim;
 use tumen_model::acl::access::{Capability, Purpose};
 use tumen_model::operation::DeleteVolumeClaim;
 use tumen_model::volume;
-use tumen_rpc::{CallResponse, Op, Read};
+use tumen_rpc::{CallResponse, Op, read};
 
 fn to_dto(claim: volume::VolumeClaim) -> VolumeClaim {
     VolumeClaim {
@@ -40,9 +40,9 @@ pub(super) async fn claims(ctx: &Ctx, tail: &str) -> Result<Response, HttpError>
 async fn list(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_get()?;
     let namespace = ctx.namespaces();
-    let reply = ctx.read(Read::VolumeClaims { namespace }).await?;
-    let meta = Meta::of(&reply);
-    let claims = body!(reply, VolumeClaims).into_iter().map(to_dto);
+    let reply = ctx.read(read::volume_claims(namespace)).await?;
+    let meta = Meta::from(&reply);
+    let claims = reply.value.into_iter().map(to_dto);
     let wanted = |parameter: &str, value: &str| {
         let given = ctx.params.text(parameter);
         given.is_empty() || given == value
@@ -73,9 +73,9 @@ async fn delete(ctx: &Ctx, id: &str) -> Result<Response, HttpError> {
 /// Deletes the claims of a volume that does not exist any more.
 pub(super) async fn release(ctx: &Ctx, volume: Uuid) -> Result<(), HttpError> {
     let purpose = Purpose::Use(Capability::HostVolumeDelete);
-    let read = Read::VolumeClaims { namespace: None };
+    let read = read::volume_claims(None);
     let all = ctx.read_now_to(Some(purpose), read).await?;
-    let mut claims = body!(all, VolumeClaims);
+    let mut claims = all.value;
     claims.retain(|claim| claim.volume_id == Some(volume));
     for claim in claims {
         let op = DeleteVolumeClaim {

@@ -29,7 +29,7 @@ use tumen_model::error_chain;
 use tumen_model::operation::{VariableWrite, WriteVariable};
 use tumen_model::variable::Items;
 use tumen_model::{Caller, Namespace, RequestId};
-use tumen_rpc::api::{Api, Body, Call, CallResponse, Op, Query, Read};
+use tumen_rpc::api::{Api, Call, CallResponse, Op, Query, read};
 
 /// The variable with the account, which is locked by the ingress that asks for certificates.
 const ACCOUNT: &str = "ingress/acme/account";
@@ -311,15 +311,10 @@ pub(super) async fn read_item(
     path: &str,
     item: &str,
 ) -> Result<Option<String>, String> {
-    let read = Read::Variable {
-        namespace: Namespace::default(),
-        path: path.to_string(),
-    };
-    let response = api.read(Query::now(read)).await;
-    match response.map_err(|error| error_chain(&error))?.body {
-        Body::Variable(Some(variable)) => Ok(variable.items.get(item).cloned()),
-        _ => Ok(None),
-    }
+    let read = read::variable(Namespace::default(), path.to_string());
+    let response = read.send(api, Query::now).await;
+    let variable = response.map_err(|error| error_chain(&error))?.value;
+    Ok(variable.and_then(|variable| variable.items.get(item).cloned()))
 }
 
 /// Sends the requests of the protocol.

@@ -15,7 +15,7 @@ use crate::routes::certificate::{HostCertificate, PATH};
 use tumen_env::tls::{self, Identity, Lifetime, ServerConfig};
 use tumen_env::{Clock, Env};
 use tumen_model::{Index, Namespace, Variable, VariableMeta};
-use tumen_rpc::api::{Api, ApiError, Body, Query, Read};
+use tumen_rpc::api::{Api, ApiError, Query, TypedRead, read};
 
 /// The host of the certificate for clients that name none, or one without a route.
 const DEFAULT: &str = "localhost";
@@ -56,11 +56,8 @@ impl Stored {
     }
 }
 
-fn list() -> Read {
-    Read::Variables {
-        namespace: Some(Namespace::default()),
-        prefix: PATH.to_string(),
-    }
+fn list() -> TypedRead<Vec<VariableMeta>> {
+    read::variables(Some(Namespace::default()), PATH.to_string())
 }
 
 impl Certificates {
@@ -85,9 +82,7 @@ impl Certificates {
     pub(super) async fn follow(&self, env: &Env, api: &Arc<dyn Api>) {
         let mut changes = Changes::new(env, api.clone(), list());
         loop {
-            let Body::Variables(listed) = changes.next().await else {
-                continue;
-            };
+            let listed = changes.next().await;
             let mut loaded = self.load(&**api, listed).await;
             while let Err(error) = loaded {
                 tracing::debug!(target: "ingress", %error, "could not read a certificate");
@@ -99,10 +94,8 @@ impl Certificates {
 
     /// Reads the certificates that the leader has now.
     pub(super) async fn refresh(&self, api: &dyn Api) -> Result<(), ApiError> {
-        match api.read(Query::now(list())).await?.body {
-            Body::Variables(listed) => self.load(api, listed).await,
-            _ => Ok(()),
-        }
+        let listed = list().send(api, Query::now).await?;
+        self.load(api, listed.value).await
     }
 
     async fn load(&self, api: &dyn Api, listed: Vec<VariableMeta>) -> Result<(), ApiError> {
@@ -114,13 +107,10 @@ impl Certificates {
             if known == Some(meta.modify_index) {
                 continue;
             }
-            let read = Read::Variable {
-                namespace: meta.namespace,
-                path: meta.path.clone(),
-            };
-            let variable = match api.read(Query::now(read)).await.map(|r| r.body) {
-                Ok(Body::Variable(Some(variable))) => variable,
-                Ok(_) => continue, // it is gone again
+            let read = read::variable(meta.namespace, meta.path.clone());
+            let variable = match read.send(api, Query::now).await.map(|r| r.value) {
+                Ok(Some(variable)) => variable,
+                Ok(None) => continue, // it is gone again
                 Err(error) => {
                     result = Err(error);
                     continue;

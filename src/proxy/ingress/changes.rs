@@ -7,43 +7,48 @@ use tokio_util::sync::CancellationToken;
 
 use tumen_env::Env;
 use tumen_env::task::backoff::Backoff;
-use tumen_rpc::api::{Api, Body, Query, Read};
+use tumen_model::Index;
+use tumen_rpc::api::{Api, Query, TypedRead};
 
 /// How long one read waits for a change.
 const READ_WAIT: Duration = Duration::from_secs(300);
 
 /// The results of a read, from the first one on.
-pub(super) struct Changes {
+pub(super) struct Changes<T> {
     api: Arc<dyn Api>,
-    query: Query,
+    read: TypedRead<T>,
+    /// The index of the last result.
+    index: Index,
     backoff: Backoff,
 }
 
-impl Changes {
-    pub(super) fn new(env: &Env, api: Arc<dyn Api>, read: Read) -> Self {
-        let query = Query {
-            wait: READ_WAIT,
-            ..Query::stale(read)
-        };
+impl<T: Clone> Changes<T> {
+    pub(super) fn new(env: &Env, api: Arc<dyn Api>, read: TypedRead<T>) -> Self {
         let backoff = Backoff::for_reads(env.clone());
         Self {
             api,
-            query,
+            read,
+            index: 0,
             backoff,
         }
     }
 
     /// Waits for the next result.
-    pub(super) async fn next(&mut self) -> Body {
+    pub(super) async fn next(&mut self) -> T {
         let never = CancellationToken::new();
         loop {
-            match self.api.read(self.query.clone()).await {
+            let min_index = self.index;
+            let query = |read| Query {
+                min_index,
+                wait: READ_WAIT,
+                ..Query::stale(read)
+            };
+            match self.read.clone().send(&*self.api, query).await {
                 Ok(response) => {
                     self.backoff.reset();
-                    let is_new = response.index > self.query.min_index;
-                    self.query.min_index = response.index;
-                    if is_new {
-                        return response.body;
+                    self.index = response.index;
+                    if response.index > min_index {
+                        return response.value;
                     }
                 }
                 Err(error) => {

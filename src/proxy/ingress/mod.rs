@@ -25,7 +25,7 @@ use super::routes::{Problem, Routes};
 use tumen_env::tls::{ClientConfig, ServerConfig};
 use tumen_env::{Env, Listener, TaskSet};
 use tumen_model::traffic::EntryPoint;
-use tumen_rpc::api::{Api, Body as ApiBody, Read};
+use tumen_rpc::api::{Api, read};
 
 use acme::Acme;
 pub use acme::AcmeConfig;
@@ -103,14 +103,12 @@ pub async fn run(env: Env, api: Arc<dyn Api>, settings: Settings, tasks: TaskSet
 impl Ingress {
     /// Updates the routes whenever a service has changed.
     async fn follow_services(self: Arc<Self>) {
-        let read = Read::Services { namespace: None };
+        let read = read::services(None);
         let mut changes = Changes::new(&self.env, self.api.clone(), read);
         loop {
-            if let ApiBody::Services(services) = changes.next().await {
-                let routes = Arc::new(Routes::new(&services));
-                let before = self.routes.send_replace(routes.clone());
-                report(&before, &routes);
-            }
+            let routes = Arc::new(Routes::new(&changes.next().await));
+            let before = self.routes.send_replace(routes.clone());
+            report(&before, &routes);
         }
     }
 

@@ -17,7 +17,7 @@ use tumen_model::job::multiregion::{JobRegion, Progress, Step};
 use tumen_model::scheduling::deployment::description;
 use tumen_model::scheduling::plan::DeploymentUpdate;
 use tumen_model::{ClusterView, Deployment, DeploymentStatus, EvalStatus, Job, JobKey};
-use tumen_rpc::{Body, Query, Read};
+use tumen_rpc::{Query, read};
 use tumen_state::{Change, Key, Snapshot, Table};
 
 /// The pause between two rounds.
@@ -88,11 +88,9 @@ async fn advance(ctx: &Ctx, deployment: &Deployment, job: &Job) {
 }
 
 async fn progress_in(ctx: &Ctx, region: &JobRegion, job: &Job, rollout: Uuid) -> Progress {
-    let query = Query::now(Read::Rollout(job.key(), rollout));
-    let response = async { ctx.federation()?.read(&region.name, query).await };
-    let error = match response.await.map(|response| response.body) {
-        Ok(Body::Rollout(progress)) => return progress,
-        Ok(_) => "the response does not match the request".to_owned(),
+    let send = |read| async move { ctx.federation()?.read(&region.name, Query::now(read)).await };
+    let error = match read::rollout(job.key(), rollout).send_with(send).await {
+        Ok(reply) => return reply.value,
         Err(error) => error.to_string(),
     };
     let region = &region.name;

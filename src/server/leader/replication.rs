@@ -16,7 +16,7 @@ use tumen_model::cluster::pool;
 use tumen_model::cluster::replication::Replicated;
 use tumen_model::namespace::NamespaceWrite;
 use tumen_model::{Caller, Index, Namespace, Timestamp};
-use tumen_rpc::{ApiError, Body, Query, Read};
+use tumen_rpc::{ApiError, Query, read};
 use tumen_state::acl_command::AclGarbage;
 use tumen_state::{Change, ChangeResult, Snapshot};
 
@@ -63,24 +63,22 @@ pub(super) fn start(ctx: &Arc<Ctx>, term: &TaskSet) -> watch::Receiver<Index> {
 /// Waits for a change after the index `after` of the authoritative region, copies it, and returns its
 /// index.
 async fn round(ctx: &Ctx, region: &str, after: Index) -> Result<Index, String> {
-    let query = Query {
+    let query = |read| Query {
         min_index: after,
         wait: WAIT,
         caller: ctx
             .acl
             .replication_token
             .map_or(Caller::Anonymous, Caller::Token),
-        ..Query::now(Read::Replicated)
+        ..Query::now(read)
     };
-    let response = async { ctx.federation()?.read(region, query).await };
+    let send = |read| async move { ctx.federation()?.read(region, query(read)).await };
+    let response = read::replicated().send_with(send);
     let response = response.await.map_err(|error| match error {
         ApiError::Denied => "`acl.replication_token` must be a management token there".to_owned(),
         error => error.to_string(),
     })?;
-    let Body::Replicated(theirs) = response.body else {
-        return Err("the response does not match the request".to_owned());
-    };
-    for change in changes(*theirs, replicated(&ctx.snapshot(), ctx.now())) {
+    for change in changes(*response.value, replicated(&ctx.snapshot(), ctx.now())) {
         let applied = ctx.propose(change).await.map_err(|e| e.to_string())?;
         if let ChangeResult::Refused(reason) = applied.outcome {
             // Such as the deletion of a namespace that still has jobs here.

@@ -11,10 +11,10 @@ use super::logs::{self, Log};
 use super::{
     Action, Command, Field, actions, filter, id_of, is_chosen, paged, passes, task, why::why,
 };
-use super::{Column, PageError, PageRequest, Source, Table, View, bar, body, number, text};
+use super::{Column, PageError, PageRequest, Source, Table, View, bar, number, text};
 use tumen_model::scheduling::why::Subject;
 use tumen_model::{AllocId, Allocation, Timestamp};
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 const STATUSES: [&str; 6] = [
     "running", "pending", "failed", "lost", "unknown", "complete",
@@ -75,8 +75,7 @@ pub(super) fn status(a: &Allocation) -> Markup {
 
 /// `/ui/allocations`
 pub(crate) async fn allocs(source: &Source, request: &PageRequest) -> Result<View, PageError> {
-    let reply = source.read(Read::Allocs { namespace: None }).await?;
-    let all = body!(reply, Allocs);
+    let all = source.read(read::allocs(None)).await?.value;
     let head = html! {
         h1 { "Allocations " span.count { (all.len()) } }
         (bar::allocations(all.iter().map(|a| &**a)))
@@ -133,7 +132,7 @@ pub(crate) async fn alloc(
 
 pub(super) async fn find(source: &Source, id: &str) -> Result<Arc<Allocation>, PageError> {
     let id: AllocId = id_of(id, "allocation")?;
-    let Some(alloc) = body!(source.read(Read::Alloc(id)).await?, Alloc) else {
+    let Some(alloc) = source.read(read::alloc(id)).await?.value else {
         return Err(PageError::NotFound(format!("There is no allocation {id}.")));
     };
     Ok(alloc)

@@ -8,16 +8,15 @@ use serde_json::json;
 use super::format::{ago, badge, facts, link, or_dash, span};
 use super::job::job_link;
 use super::{Action, Command, actions, filter, id_of, is_chosen, paged, passes};
-use super::{Column, PageError, PageRequest, Source, Table, View, bar, body, number, text};
+use super::{Column, PageError, PageRequest, Source, Table, View, bar, number, text};
 use tumen_model::{Deployment, DeploymentId, DeploymentStatus, Timestamp};
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 const STATUSES: [&str; 5] = ["running", "paused", "failed", "successful", "cancelled"];
 
 /// `/ui/deployments`
 pub(crate) async fn deployments(source: &Source, request: &PageRequest) -> Result<View, PageError> {
-    let reply = source.read(Read::Deployments { namespace: None }).await?;
-    let all = body!(reply, Deployments);
+    let all = source.read(read::deployments(None)).await?.value;
     let head = html! {
         h1 { "Deployments " span.count { (all.len()) } }
         (filter("/ui/deployments", request, &STATUSES, all.iter().map(|d| &d.namespace)))
@@ -73,10 +72,10 @@ pub(crate) async fn deployment(
     request: &PageRequest,
 ) -> Result<View, PageError> {
     let id: DeploymentId = id_of(id, "deployment")?;
-    let Some(deployment) = body!(source.read(Read::Deployment(id)).await?, Deployment) else {
+    let Some(deployment) = source.read(read::deployment(id)).await?.value else {
         return Err(PageError::NotFound(format!("There is no deployment {id}.")));
     };
-    let allocs = body!(source.read(Read::DeploymentAllocs(id)).await?, Allocs);
+    let allocs = source.read(read::deployment_allocs(id)).await?.value;
     let now = source.now();
     let head = html! {
         p.crumb { a href="/ui/jobs" { "Jobs" } " / " (job_link(&deployment.job_key())) }

@@ -6,11 +6,11 @@ use maud::{Markup, html};
 
 use super::format::{ago, badge, facts, link, link_or_none, or_dash};
 use super::job::job_link;
-use super::{Column, PageError, PageRequest, Source, Table, View, body, number, text};
+use super::{Column, PageError, PageRequest, Source, Table, View, number, text};
 use super::{filter, id_of, is_chosen, paged, passes, why::why};
 use tumen_model::scheduling::why::Subject;
 use tumen_model::{AllocMetric, EvalId, EvalStatus, Evaluation, Timestamp};
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 const STATUSES: [&str; 5] = ["blocked", "pending", "complete", "failed", "canceled"];
 
@@ -60,8 +60,7 @@ fn rows(now: Timestamp, evals: &[Arc<Evaluation>]) -> Markup {
 
 /// `/ui/evaluations`
 pub(crate) async fn evals(source: &Source, request: &PageRequest) -> Result<View, PageError> {
-    let reply = source.read(Read::Evals { namespace: None }).await?;
-    let all = body!(reply, Evals);
+    let all = source.read(read::evals(None)).await?.value;
     let head = html! {
         h1 { "Evaluations " span.count { (all.len()) } }
         (filter("/ui/evaluations", request, &STATUSES, all.iter().map(|e| &e.namespace)))
@@ -89,10 +88,10 @@ pub(crate) async fn eval(
     request: &PageRequest,
 ) -> Result<View, PageError> {
     let id: EvalId = id_of(id, "evaluation")?;
-    let Some(eval) = body!(source.read(Read::Eval(id)).await?, Eval) else {
+    let Some(eval) = source.read(read::eval(id)).await?.value else {
         return Err(PageError::NotFound(format!("There is no evaluation {id}.")));
     };
-    let allocs = body!(source.read(Read::EvalAllocs(id)).await?, Allocs);
+    let allocs = source.read(read::eval_allocs(id)).await?.value;
     let why = why(source, Subject::Eval(id)).await?;
     let now = source.now();
     let head = html! {

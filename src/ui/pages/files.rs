@@ -3,11 +3,9 @@
 use maud::{Markup, html};
 
 use super::format::{ago, encoded};
-use super::{
-    Column, PageError, PageRequest, Source, Table, View, alloc, body, number, paged, text,
-};
+use super::{Column, PageError, PageRequest, Source, Table, View, alloc, number, paged, text};
 use tumen_model::{AllocId, Capability, Purpose};
-use tumen_rpc::{NodeRequest, NodeResponse, Query, Read};
+use tumen_rpc::{NodeRequest, NodeResponse, Query, read};
 
 /// `/ui/files/<allocation>?path=<directory>`
 pub(crate) async fn files(
@@ -25,11 +23,14 @@ pub(crate) async fn files(
     let alloc = alloc::find(source, id).await?;
     // Clients check no rights: this read does.
     let purpose = Some(Purpose::UseIn(alloc.namespace.clone(), Capability::ReadFs));
-    let query = Query {
+    let query = |read| Query {
         purpose,
-        ..Query::stale(Read::Node(alloc.node_id))
+        ..Query::stale(read)
     };
-    let node = body!(source.ui.api.read(query).await?, Node);
+    let node = read::node(alloc.node_id)
+        .send(&*source.ui.api, query)
+        .await?
+        .value;
     let node =
         node.ok_or_else(|| PageError::NotFound("Its client is no longer registered.".to_string()))?;
     let (id, dir) = (alloc.id, request.text("path").trim_end_matches('/'));

@@ -6,15 +6,13 @@ use maud::{Markup, html};
 
 use super::deployment::{self, progress};
 use super::format::{ago, badge, encoded, facts, link};
-use super::{
-    Column, PageError, PageRequest, Source, Table, View, bar, body, children, number, text,
-};
+use super::{Column, PageError, PageRequest, Source, Table, View, bar, children, number, text};
 use super::{filter, is_chosen, job_actions, paged, passes, why::why};
 use tumen_dto::page::{RUN, decoded};
 use tumen_model::scheduling::why::Subject;
 use tumen_model::{Deployment, Job, JobKey, Namespace, Timestamp};
-use tumen_rpc::Read;
 use tumen_rpc::api::{GroupSummary, JobSummary, ListedJob};
+use tumen_rpc::read;
 
 /// The additional status of a job with fewer running allocations than desired.
 const DEGRADED: &str = "degraded";
@@ -45,8 +43,7 @@ pub(super) fn job_link(key: &JobKey) -> Markup {
 
 /// `/ui/jobs`
 pub(crate) async fn jobs(source: &Source, request: &PageRequest) -> Result<View, PageError> {
-    let reply = source.read(Read::Jobs { namespace: None }).await?;
-    let all = body!(reply, Jobs);
+    let all = source.read(read::jobs(None)).await?.value;
     let head = html! {
         h1 { "Jobs " span.count { (all.len()) } " " a.button href=(RUN) { "Run a job" } }
         (filter("/ui/jobs", request, &STATUSES, all.iter().map(|(job, _)| &job.spec.namespace)))
@@ -152,7 +149,7 @@ pub(super) async fn find(source: &Source, address: &str) -> Result<Arc<Job>, Pag
             address.rsplit_once('@').unwrap_or((address, "default"));
         (id, namespace) = (decoded(encoded_id), decoded(encoded_namespace));
         let key = JobKey::new(&*namespace, &*id);
-        if let Some(job) = body!(source.read(Read::Job(key)).await?, Job) {
+        if let Some(job) = source.read(read::job(key)).await?.value {
             return Ok(job);
         }
     }
@@ -169,19 +166,18 @@ pub(crate) async fn job(
 ) -> Result<View, PageError> {
     let job = find(source, address).await?;
     let key = job.key();
-    let summary = source.read(Read::JobSummary(key.clone())).await?;
-    let summary = body!(summary, Summary).unwrap_or_default();
+    let summary = source.read(read::job_summary(key.clone())).await?;
+    let summary = summary.value.unwrap_or_default();
     if job.spec.is_parent() {
         return parent(source, &job, &summary).await;
     }
-    let deployments = source.read(Read::JobDeployments(key.clone())).await?;
-    let mut deployments = body!(deployments, Deployments);
+    let mut deployments = source.read(read::job_deployments(key.clone())).await?.value;
     // An earlier job with the same name may have left some.
     deployments.retain(|d| d.job_create_index == job.create_index);
     deployment::sort(&mut deployments);
-    let mut allocs = body!(source.read(Read::JobAllocs(key.clone())).await?, Allocs);
+    let mut allocs = source.read(read::job_allocs(key.clone())).await?.value;
     allocs.retain(|alloc| alloc.belongs_to(&job));
-    let mut evals = body!(source.read(Read::JobEvals(key.clone())).await?, Evals);
+    let mut evals = source.read(read::job_evals(key.clone())).await?.value;
     let (why, charts) = tokio::join!(
         why(source, Subject::Job(key)),
         super::charts::of_allocs(source, &allocs)
@@ -218,7 +214,7 @@ pub(crate) async fn job(
 async fn parent(source: &Source, job: &Job, summary: &JobSummary) -> Result<View, PageError> {
     let key = job.key();
     let namespace = Some(key.namespace.clone());
-    let jobs = body!(source.read(Read::Jobs { namespace }).await?, Jobs);
+    let jobs = source.read(read::jobs(namespace)).await?.value;
     let now = source.now();
     Ok(View::new("jobs", job.spec.id.to_string())
         .part("head", head(job, summary))

@@ -9,9 +9,9 @@ use super::format::bytes;
 use super::logs::lines::LINES_MAX;
 use super::logs::merged::{Selection, TaskLog};
 use super::logs::search::Search;
-use super::{Command, PageError, PageRequest, Source, View, body, job, logs};
+use super::{Command, PageError, PageRequest, Source, View, job, logs};
 use tumen_model::{Allocation, Capability, Job, Purpose};
-use tumen_rpc::{Query, Read};
+use tumen_rpc::{Query, read};
 
 /// The logs of so many tasks are shown. Each needs two streams from its client.
 const TASKS_MAX: usize = 50;
@@ -26,7 +26,7 @@ pub(crate) async fn job_logs(
     request: &PageRequest,
 ) -> Result<View, PageError> {
     let job = job::find(source, address).await?;
-    let mut allocs = body!(source.read(Read::JobAllocs(job.key())).await?, Allocs);
+    let mut allocs = source.read(read::job_allocs(job.key())).await?.value;
     allocs.retain(|alloc| alloc.belongs_to(&job));
     let mut tasks = started_tasks(allocs, request.text("task"));
     let all = tasks.len();
@@ -88,14 +88,15 @@ async fn logs_of(
         .collect::<BTreeSet<_>>()
     {
         // Clients check no rights: this read does.
-        let query = Query {
+        let query = |read| Query {
             purpose: Some(Purpose::UseIn(
                 job.spec.namespace.clone(),
                 Capability::ReadLogs,
             )),
-            ..Query::stale(Read::Node(id))
+            ..Query::stale(read)
         };
-        nodes.extend(body!(source.ui.api.read(query).await?, Node).map(|node| (id, node)));
+        let found = read::node(id).send(&*source.ui.api, query).await?;
+        nodes.extend(found.value.map(|node| (id, node)));
     }
     let streams: &[bool] = match kind {
         "stdout" => &[false],

@@ -54,7 +54,7 @@ use super::command::Command;
 use super::field::Field;
 use super::source::Source;
 use super::table::{Column, Table, number, paged, text};
-use super::{PageError, View, bar, body, format, logs};
+use super::{PageError, View, bar, format, logs};
 use tumen_dto::page::PageRequest;
 use tumen_model::Namespace;
 

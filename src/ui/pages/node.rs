@@ -7,13 +7,13 @@ use serde_json::json;
 
 use super::format::{ago, badge, client_link, facts, mib, or_dash, pairs};
 use super::{Action, Command, Field, actions, drain, filter, id_of, paged, passes, why::why};
-use super::{Column, PageError, PageRequest, Source, Table, View, bar, body, text};
+use super::{Column, PageError, PageRequest, Source, Table, View, bar, text};
 use tumen_model::cluster::node::GossipTransport;
 use tumen_model::scheduling::resources::Amounts;
 use tumen_model::scheduling::why::Subject;
 use tumen_model::{Allocation, Eligibility, Node, NodeId, NodeStatus, Timestamp};
 use tumen_rpc::node::HostStats;
-use tumen_rpc::{NodeRequest, NodeResponse, Read};
+use tumen_rpc::{NodeRequest, NodeResponse, read};
 
 const STATUSES: [&str; 4] = ["ready", "initializing", "disconnected", "down"];
 
@@ -28,7 +28,7 @@ pub(crate) async fn clients(source: &Source, request: &PageRequest) -> Result<Vi
         text("Pool"),
         text("Drivers"),
     ];
-    let all = body!(source.read(Read::Nodes).await?, Nodes);
+    let all = source.read(read::nodes()).await?.value;
     let head = html! {
         h1 { "Clients " span.count { (all.len()) } " " a.button href="/ui/topology" { "Topology" } }
         (filter("/ui/clients", request, &STATUSES, []))
@@ -97,10 +97,10 @@ pub(crate) async fn client(
     request: &PageRequest,
 ) -> Result<View, PageError> {
     let id: NodeId = id_of(id, "client")?;
-    let Some(node) = body!(source.read(Read::Node(id)).await?, Node) else {
+    let Some(node) = source.read(read::node(id)).await?.value else {
         return Err(PageError::NotFound(format!("There is no client {id}.")));
     };
-    let allocs = body!(source.read(Read::NodeAllocs(id)).await?, Allocs);
+    let allocs = source.read(read::node_allocs(id)).await?.value;
     let now = source.now();
     let head = html! {
         p.crumb { a href="/ui/clients" { "Clients" } }

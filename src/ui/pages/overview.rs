@@ -6,26 +6,22 @@ use maud::{Markup, html};
 
 use super::format::mib;
 use super::problems::{self, Facts};
-use super::{PageError, Source, View, bar, body};
+use super::{PageError, Source, View, bar};
 use tumen_model::scheduling::resources::Amounts;
 use tumen_model::{AllocClientStatus, Allocation, JobStatus, MemberStatus, Node, NodeStatus};
 use tumen_rpc::api::{ListedJob, RaftView};
-use tumen_rpc::{ApiError, Body, Read};
+use tumen_rpc::{ApiError, read};
 
 /// `/ui/`
 pub(crate) async fn overview(source: &Source) -> Result<View, PageError> {
-    let jobs = body!(source.read(Read::Jobs { namespace: None }).await?, Jobs);
-    let nodes = source.read_or(Read::Nodes, Body::Nodes(Vec::new())).await?;
-    let Body::Nodes(nodes) = nodes else {
-        return Err(crate::unexpected(&nodes).into());
-    };
-    let allocs = body!(source.read(Read::Allocs { namespace: None }).await?, Allocs);
-    let evals = body!(source.read(Read::Evals { namespace: None }).await?, Evals);
-    let deployments = source.read(Read::Deployments { namespace: None }).await?;
-    let deployments = body!(deployments, Deployments);
-    let (raft, leader) = match source.read(Read::Raft).await {
+    let jobs = source.read(read::jobs(None)).await?.value;
+    let nodes = source.read_or_default(read::nodes()).await?;
+    let allocs = source.read(read::allocs(None)).await?.value;
+    let evals = source.read(read::evals(None)).await?.value;
+    let deployments = source.read(read::deployments(None)).await?.value;
+    let (raft, leader) = match source.read(read::raft()).await {
         Ok(reply) => {
-            let raft = body!(reply, Raft);
+            let raft = reply.value;
             let leader = raft.leader.is_some();
             (raft, leader)
         }

@@ -14,7 +14,7 @@ use tumen_proxy::routes::certificate::{self, HostCertificate};
 use tumen_proxy::routes::rule::Rule;
 use tumen_proxy::routes::tcp::TlsMode;
 use tumen_proxy::routes::{Backend, Problem, Routes};
-use tumen_rpc::{Body, NodeRequest, NodeResponse, Read};
+use tumen_rpc::{NodeRequest, NodeResponse, read};
 
 const ROUTES: [Column; 7] = [
     text("Rule"),
@@ -184,21 +184,12 @@ fn rows(routes: &Routes) -> Vec<Row<'_>> {
 
 /// The certificates of hosts that the viewer may read.
 async fn certificates(source: &Source) -> Vec<HostCertificate> {
-    let list = Read::Variables {
-        namespace: Some(Namespace::default()),
-        prefix: certificate::PATH.to_string(),
-    };
-    let listed = match source.read(list).await.map(|found| found.body) {
-        Ok(Body::Variables(listed)) => listed,
-        _ => Vec::new(),
-    };
+    let list = read::variables(Some(Namespace::default()), certificate::PATH.to_string());
+    let listed = source.read(list).await.map(|found| found.value);
     let mut found = Vec::new();
-    for meta in listed {
-        let read = Read::Variable {
-            namespace: meta.namespace,
-            path: meta.path,
-        };
-        if let Ok(Body::Variable(Some(variable))) = source.read(read).await.map(|r| r.body) {
+    for meta in listed.unwrap_or_default() {
+        let read = read::variable(meta.namespace, meta.path);
+        if let Ok(Some(variable)) = source.read(read).await.map(|r| r.value) {
             let text = variable.items.get("certificate");
             let der = text.and_then(|text| tls::certificate_of(text));
             found.extend(der.and_then(|der| HostCertificate::read(&der).ok()));

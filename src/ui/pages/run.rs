@@ -5,10 +5,10 @@ use serde_json::Value;
 
 use super::job::job_link;
 use super::versions::file_of;
-use super::{Command, PageError, PageRequest, Source, View, body, namespace_of, plan};
+use super::{Command, PageError, PageRequest, Source, View, namespace_of, plan};
 use tumen_dto::page::RUN;
 use tumen_model::JobKey;
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 /// The job of an empty page.
 const EXAMPLE: &str = r#"job "web" {
@@ -61,10 +61,10 @@ pub(crate) async fn editor(source: &Source, request: &PageRequest) -> Result<Vie
         )]));
     }
     let key = JobKey::new(namespace_of(request), id);
-    let Some(job) = body!(source.read(Read::Job(key.clone())).await?, Job) else {
+    let Some(job) = source.read(read::job(key.clone())).await?.value else {
         return Err(PageError::NotFound(format!("No job `{id}` is registered.")));
     };
-    let versions = body!(source.read(Read::JobVersions(key)).await?, JobVersions);
+    let versions = source.read(read::job_versions(key)).await?.value;
     let Some(found) = file_of(source, &versions, &job).await? else {
         return Err(PageError::NotFound(format!(
             "The cluster has no HCL file for the current version of `{id}`, which was registered \

@@ -5,31 +5,25 @@ use std::time::Duration;
 use maud::{Markup, html};
 
 use super::format::{badge, client_link, counted, facts};
-use super::{Action, Column, Command, PageError, Source, Table, View, actions, body, number, text};
+use super::{Action, Column, Command, PageError, Source, Table, View, actions, number, text};
 use tumen_env::timeout;
 use tumen_model::{Member, MemberStatus, Members, NodeId};
 use tumen_rpc::api::{ClusterHealth, RaftView, ServerHealth};
-use tumen_rpc::{ApiError, Body, Read};
+use tumen_rpc::{ApiError, read};
 
 /// Only the leader knows the health of servers, and the page must not wait for one.
 const HEALTH_MAX: Duration = Duration::from_secs(1);
 
 /// `/ui/servers`
 pub(crate) async fn servers(source: &Source) -> Result<View, PageError> {
-    let raft = match source.read(Read::Raft).await {
-        Ok(reply) => Ok(body!(reply, Raft)),
-        Err(error) => Err(error),
-    };
+    let raft = source.read(read::raft()).await.map(|reply| reply.value);
     let health = timeout(
         &*source.ui.env.clock,
         HEALTH_MAX,
-        source.read(Read::ClusterHealth),
+        source.read(read::cluster_health()),
     )
     .await;
-    let health = match health.map(|reply| reply.map(|reply| reply.body)) {
-        Ok(Ok(Body::ClusterHealth(health))) => Some(health),
-        _ => None,
-    };
+    let health = health.ok().and_then(Result::ok).map(|reply| reply.value);
     let of_servers = health.as_ref().map_or(&[][..], |health| &health.servers);
     let members = source.members();
     Ok(View::new("servers", "Servers")

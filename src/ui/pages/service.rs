@@ -8,8 +8,8 @@ use super::format::{badge, bytes, link, or_dash};
 use super::job::job_link;
 use super::routes::routes;
 use super::{
-    Column, PageError, PageRequest, Source, Table, View, body, filter, is_chosen, number, paged,
-    passes, text,
+    Column, PageError, PageRequest, Source, Table, View, filter, is_chosen, number, paged, passes,
+    text,
 };
 use tumen_dto::page::encoded;
 use tumen_model::job::connect::MeshService;
@@ -17,7 +17,7 @@ use tumen_model::text::address::join_host_port;
 use tumen_model::traffic::{Direction, PeerCounts};
 use tumen_model::{JobKey, Namespace, ServiceRegistration};
 use tumen_proxy::routes::Routes;
-use tumen_rpc::{NodeRequest, NodeResponse, Read};
+use tumen_rpc::{NodeRequest, NodeResponse, read};
 
 /// A link to the page of a service.
 pub(super) fn service_link(namespace: &str, name: &str) -> Markup {
@@ -29,8 +29,7 @@ pub(super) fn service_link(namespace: &str, name: &str) -> Markup {
 
 /// `/ui/services`
 pub(crate) async fn services(source: &Source, request: &PageRequest) -> Result<View, PageError> {
-    let reply = source.read(Read::Services { namespace: None }).await?;
-    let mut all = body!(reply, Services);
+    let mut all = source.read(read::services(None)).await?.value;
     all.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
     let routed = routes(source, Routes::new(&all), |namespace, _| {
         is_chosen(request, namespace)
@@ -58,12 +57,10 @@ pub(crate) async fn service(
 ) -> Result<View, PageError> {
     let namespace = super::namespace_of(request);
     // Its middlewares may be in the tags of other services.
-    let reply = source
-        .read(Read::Services {
-            namespace: Some(namespace.clone()),
-        })
-        .await?;
-    let mut all = body!(reply, Services);
+    let mut all = source
+        .read(read::services(Some(namespace.clone())))
+        .await?
+        .value;
     let routed = routes(source, Routes::new(&all), |_, service| service == name).await;
     all.retain(|service| service.name == name);
     if all.is_empty() {

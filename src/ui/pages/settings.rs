@@ -7,11 +7,11 @@ use serde_json::json;
 
 use super::format::{client_link, encoded, or_dash};
 use super::{
-    Action, Column, Command, Field, PageError, PageRequest, Source, Table, View, actions, body,
-    paged, text,
+    Action, Column, Command, Field, PageError, PageRequest, Source, Table, View, actions, paged,
+    text,
 };
 use tumen_model::{Namespace, Node};
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 const NAMESPACES: &str = "/ui/namespaces";
 const VOLUMES: &str = "/ui/volumes";
@@ -53,7 +53,7 @@ pub(crate) async fn namespaces(source: &Source) -> Result<View, PageError> {
         text("Actions"),
     ];
     let mut table = Table::new(&COLUMNS, "No namespaces.");
-    for one in body!(source.read(Read::Namespaces).await?, Namespaces) {
+    for one in source.read(read::namespaces()).await?.value {
         let (name, path) = (&one.name, encoded(one.name.as_str()));
         let delete = delete(
             NAMESPACES,
@@ -92,7 +92,7 @@ pub(crate) async fn volumes(source: &Source, request: &PageRequest) -> Result<Vi
         text("Access"),
         text("Actions"),
     ];
-    let nodes = body!(source.read(Read::Nodes).await?, Nodes);
+    let nodes = source.read(read::nodes()).await?.value;
     let all = nodes.iter().flat_map(|node| {
         node.host_volumes
             .iter()
@@ -131,7 +131,7 @@ pub(crate) async fn volumes(source: &Source, request: &PageRequest) -> Result<Vi
         ];
         table.row(format!("volume-{}-{name}", node.id), "", cells);
     }
-    let namespaces = body!(source.read(Read::Namespaces).await?, Namespaces);
+    let namespaces = source.read(read::namespaces()).await?.value;
     let create = create_volume(&nodes, namespaces.iter().map(|one| &one.name).collect());
     let list = html! { (table.render()) (paged.links) };
     Ok(view("Volumes", actions(VOLUMES, &[create]), list))

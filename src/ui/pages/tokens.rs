@@ -10,18 +10,8 @@ use super::{
     text,
 };
 use tumen_model::Timestamp;
-use tumen_model::acl::{AclObjects, AclRead, AclToken};
-use tumen_rpc::{Body, Read};
-
-/// Reads objects of access control, which must be of the given type.
-macro_rules! read {
-    ($source:expr, $variant:ident) => {
-        match &$source.read(Read::Acl(AclRead::$variant)).await?.body {
-            Body::Acl(objects) if let AclObjects::$variant(all) = &**objects => all.clone(),
-            other => return Err(crate::unexpected(other).into()),
-        }
-    };
-}
+use tumen_model::acl::AclToken;
+use tumen_rpc::read;
 
 /// `/ui/tokens`
 pub(crate) async fn tokens(source: &Source, request: &PageRequest) -> Result<View, PageError> {
@@ -30,11 +20,11 @@ pub(crate) async fn tokens(source: &Source, request: &PageRequest) -> Result<Vie
         let note = html! { p.empty { "Access is not controlled. To change that: " (command) } };
         return Ok(view("Tokens", html! {}, note));
     }
-    let paged = paged(read!(source, Tokens), request);
-    let policies = read!(source, Policies)
-        .into_iter()
-        .map(|policy| policy.name);
-    let roles = read!(source, Roles).into_iter().map(|role| role.name);
+    let paged = paged(source.read(read::acl_tokens()).await?.value, request);
+    let policies = source.read(read::acl_policies()).await?.value;
+    let policies = policies.into_iter().map(|policy| policy.name);
+    let roles = source.read(read::acl_roles()).await?.value;
+    let roles = roles.into_iter().map(|role| role.name);
     let create = create(policies.collect(), roles.collect());
     let list = html! { (table(&paged.rows, source.now())) (paged.links) };
     Ok(view("Tokens", actions(TOKENS, &[create]), list))

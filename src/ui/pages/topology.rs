@@ -6,10 +6,10 @@ use maud::{Markup, html};
 
 use super::format::{client_link, series};
 use super::job::job_link;
-use super::{PageError, PageRequest, Source, View, body, node, paged};
+use super::{PageError, PageRequest, Source, View, node, paged};
 use tumen_model::scheduling::resources::Amounts;
 use tumen_model::{Allocation, JobKey, Node, NodeStatus};
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 /// From this percentage on, a resource is marked as full.
 const FULL: f64 = 90.0;
@@ -19,11 +19,11 @@ const LEGEND_MAX: usize = 6;
 
 /// `/ui/topology`
 pub(crate) async fn topology(source: &Source, request: &PageRequest) -> Result<View, PageError> {
-    let mut nodes = body!(source.read(Read::Nodes).await?, Nodes);
+    let mut nodes = source.read(read::nodes()).await?.value;
     nodes.retain(|node| node.status != NodeStatus::Down);
     nodes.sort_by(|a, b| (&a.datacenter, &a.name).cmp(&(&b.datacenter, &b.name)));
     let paged = paged(nodes, request);
-    let allocs = body!(source.read(Read::Allocs { namespace: None }).await?, Allocs);
+    let allocs = source.read(read::allocs(None)).await?.value;
     let mut placed: BTreeMap<_, Vec<&Allocation>> = paged
         .rows
         .iter()

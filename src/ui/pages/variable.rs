@@ -5,11 +5,11 @@ use serde_json::json;
 
 use super::format::{ago, encoded};
 use super::{
-    Action, Column, Command, Field, PageError, PageRequest, Source, Table, View, actions, body,
-    filter, is_chosen, namespace_of, paged, passes, text,
+    Action, Column, Command, Field, PageError, PageRequest, Source, Table, View, actions, filter,
+    is_chosen, namespace_of, paged, passes, text,
 };
 use tumen_model::VariableMeta;
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 /// The field with the value of an item.
 const VALUE: &str = "/Items/{key}";
@@ -23,12 +23,8 @@ pub(crate) async fn variables(source: &Source, request: &PageRequest) -> Result<
         text("Modified"),
         text("Lock"),
     ];
-    let read = Read::Variables {
-        namespace: None,
-        prefix: String::new(),
-    };
-    let reply = source.read(read).await?;
-    let mut all = body!(reply, Variables);
+    let read = read::variables(None, String::new());
+    let mut all = source.read(read).await?.value;
     let namespace = encoded(namespace_of(request).as_str());
     let target = format!("/v1/var/{{name}}?cas=0&namespace={namespace}");
     let command = Command::new("var put")
@@ -88,11 +84,8 @@ pub(crate) async fn variable(
     request: &PageRequest,
 ) -> Result<View, PageError> {
     const COLUMNS: [Column; 2] = [text("Key"), text("Value")];
-    let read = Read::Variable {
-        namespace: namespace_of(request),
-        path: path.to_string(),
-    };
-    let Some(variable) = body!(source.read(read).await?, Variable) else {
+    let read = read::variable(namespace_of(request), path.to_string());
+    let Some(variable) = source.read(read).await?.value else {
         return Err(PageError::NotFound(format!(
             "There is no variable `{path}`."
         )));

@@ -8,13 +8,11 @@ use serde_json::json;
 
 use super::format::{ago, badge, or_dash};
 use super::job_actions::{command, target};
-use super::{
-    Action, Column, PageError, PageRequest, Source, Table, View, actions, body, job, text,
-};
+use super::{Action, Column, PageError, PageRequest, Source, Table, View, actions, job, text};
 use tumen_model::job::JobSubmission;
 use tumen_model::job::diff::{self, DiffKind, FieldDiff, ObjectDiff};
 use tumen_model::{Job, JobKey};
-use tumen_rpc::Read;
+use tumen_rpc::read;
 
 /// `/ui/versions/<id>@<namespace>?from=<version>&to=<version>`
 pub(crate) async fn versions(
@@ -24,10 +22,7 @@ pub(crate) async fn versions(
 ) -> Result<View, PageError> {
     let current = job::find(source, address).await?;
     let key = current.key();
-    let all = body!(
-        source.read(Read::JobVersions(key.clone())).await?,
-        JobVersions
-    );
+    let all = source.read(read::job_versions(key.clone())).await?.value;
     let chosen = |name| {
         all.iter()
             .find(|one| one.version.to_string() == request.text(name))
@@ -149,10 +144,7 @@ pub(super) async fn file_of(
     candidates.sort_by_key(|one| one.spec != job.spec);
     for one in candidates {
         let (key, version) = (one.key(), one.version);
-        let found = body!(
-            source.read(Read::JobSubmission { key, version }).await?,
-            Submission
-        );
+        let found = source.read(read::job_submission(key, version)).await?.value;
         if let Some(submission) = found.filter(|file| file.format != "json") {
             let is_scaled = one.spec != job.spec;
             return Ok(Some(File {

@@ -16,7 +16,7 @@ use copy::{Copier, CopyError};
 use tumen_env::files::alloc_fs::{FsError, RootedPath};
 use tumen_model::error_chain;
 use tumen_model::{AllocClientStatus, AllocId, Allocation, Index, Node, NodeStatus, TaskGroup};
-use tumen_rpc::api::{ApiError, Body, Query, Read};
+use tumen_rpc::api::{ApiError, Query, TypedRead, read};
 
 /// How long one question about the old allocation waits for a change.
 const POLL_WAIT: Duration = Duration::from_secs(60);
@@ -132,8 +132,8 @@ impl DataMove {
     async fn source(&self, previous: AllocId) -> Source {
         let mut index = 0;
         loop {
-            let (alloc, next) = match self.read(Read::Alloc(previous), index).await {
-                Ok((Body::Alloc(Some(alloc)), next)) => (alloc, next),
+            let (alloc, next) = match self.read(read::alloc(previous), index).await {
+                Ok((Some(alloc), next)) => (alloc, next),
                 Ok(_) => return Source::Lost("it does not exist any more".to_string()),
                 Err(_) => {
                     self.context.env.clock.sleep(RETRY_PAUSE).await;
@@ -145,8 +145,8 @@ impl DataMove {
             match alloc.client_status {
                 AllocClientStatus::Lost | AllocClientStatus::Unknown => return lost(),
                 AllocClientStatus::Complete | AllocClientStatus::Failed => {
-                    return match self.read(Read::Node(alloc.node_id), 0).await {
-                        Ok((Body::Node(Some(node)), _)) if node.status != NodeStatus::Down => {
+                    return match self.read(read::node(alloc.node_id), 0).await {
+                        Ok((Some(node), _)) if node.status != NodeStatus::Down => {
                             Source::Node(node)
                         }
                         Ok(_) => lost(),
@@ -164,14 +164,14 @@ impl DataMove {
         }
     }
 
-    async fn read(&self, read: Read, min_index: Index) -> Result<(Body, Index), ApiError> {
-        let query = Query {
+    async fn read<T>(&self, read: TypedRead<T>, min_index: Index) -> Result<(T, Index), ApiError> {
+        let query = |read| Query {
             min_index,
             wait: POLL_WAIT,
             ..Query::now(read)
         };
-        let response = self.context.api.read(query).await?;
-        Ok((response.body, response.index))
+        let response = read.send(&*self.context.api, query).await?;
+        Ok((response.value, response.index))
     }
 
     /// Removes an incomplete copy.

@@ -15,7 +15,7 @@ use tumen_model::acl::identity::TokenRequest;
 use tumen_model::failpoints::Failpoint;
 use tumen_model::job::connect::{CertificateRequest, PROXY_SUFFIX, ProxyIdentity};
 use tumen_model::{AllocId, Caller, Index, Node, ServiceRegistration, Timestamp, VariableMeta};
-use tumen_rpc::api::{Api, ApiError, Body, Query, Read};
+use tumen_rpc::api::{Api, ApiError, Query, Read, Reply, read};
 use tumen_rpc::watch_cache::{Source, WatchCache, Watched};
 use tumen_template::{Data, Dependency, Instance, NodeInfo, ServiceSummary, Variable};
 
@@ -112,7 +112,7 @@ impl Source<ValueKey, Arc<Data>> for Cluster {
                 let session = self.vault.as_ref()?.known_session(task.as_ref()?)?;
                 return session.read(key, min_index).await;
             }
-            let query = Query {
+            let query = |read| Query {
                 // An answer of one server alone may be older than one that was rendered.
                 stale: Failpoint::StaleTemplate.is_active(),
                 min_index,
@@ -121,10 +121,10 @@ impl Source<ValueKey, Arc<Data>> for Cluster {
                     Some(task) => Caller::Task(Box::new((**task).clone())),
                     None => Caller::Anonymous,
                 },
-                ..Query::now(read_of(key)?)
+                ..Query::now(read)
             };
-            let response = match self.api.read(query).await {
-                Ok(response) => response,
+            let response = match read_value(&*self.api, key, query).await {
+                Ok(response) => response?,
                 Err(ApiError::Denied) => {
                     let task = task.as_ref().map(|reader| (reader.alloc, &reader.task));
                     tracing::warn!(
@@ -141,7 +141,7 @@ impl Source<ValueKey, Arc<Data>> for Cluster {
                     return None;
                 }
             };
-            Some((response.index, Arc::new(value_of(key, response.body)?)))
+            Some((response.index, Arc::new(response.value)))
         }
         .boxed()
     }
@@ -151,11 +151,10 @@ impl Cluster {
     /// Reads a token when it is time for a new one. Its index is that time in seconds.
     async fn token(&self, request: TokenRequest, renew_at: Index) -> Option<(Index, Arc<Data>)> {
         self.wait_until(renew_at).await;
-        let response = self.api.read(Query::now(Read::Token(request))).await;
-        let (renew_at, text) = match response.map(|response| response.body) {
-            Ok(Body::Token(Some(token))) => (seconds(token.renew_at), Some(token.text)),
-            Ok(Body::Token(None)) => (0, None),
-            Ok(_) => return None,
+        let response = read::token(request).send(&*self.api, Query::now).await;
+        let (renew_at, text) = match response.map(|response| response.value) {
+            Ok(Some(token)) => (seconds(token.renew_at), Some(token.text)),
+            Ok(None) => (0, None),
             Err(error) => {
                 tracing::debug!(target: "client.templates", %error, "no token from the servers");
                 return None;
@@ -180,9 +179,9 @@ impl Cluster {
             task: task.to_string(),
             signing_request,
         };
-        let response = self.api.read(Query::now(Read::ProxyCertificate(request)));
-        let (renew_at, identity) = match response.await.map(|response| response.body) {
-            Ok(Body::ProxyCertificate(Some(new))) => {
+        let response = read::proxy_certificate(request).send(&*self.api, Query::now);
+        let (renew_at, identity) = match response.await.map(|response| response.value) {
+            Ok(Some(new)) => {
                 let identity = ProxyIdentity {
                     certificate: new.certificate,
                     key,
@@ -190,8 +189,7 @@ impl Cluster {
                 };
                 (seconds(new.renew_at), Some(identity))
             }
-            Ok(Body::ProxyCertificate(None)) => (0, None),
-            Ok(_) => return None,
+            Ok(None) => (0, None),
             Err(error) => {
                 tracing::debug!(
                     target: "client.templates", %error, "no certificate from the servers"
@@ -219,35 +217,58 @@ fn seconds(time: Timestamp) -> Index {
     u64::try_from(time.0 / 1_000_000_000).unwrap_or(0)
 }
 
-fn read_of(key: &Dependency) -> Option<Read> {
+/// Reads a value with the options that `query` adds. `None`: it is not in the state of the cluster.
+async fn read_value(
+    api: &dyn Api,
+    key: &Dependency,
+    query: impl FnOnce(Read) -> Query,
+) -> Result<Option<Reply<Data>>, ApiError> {
     let all = |namespace: &str| (namespace != "*").then(|| namespace.into());
-    Some(match key {
-        Dependency::Variable { namespace, path } => Read::Variable {
-            namespace: namespace.as_str().into(),
-            path: path.clone(),
-        },
-        Dependency::Variables { namespace, prefix } => Read::Variables {
-            namespace: all(namespace),
-            prefix: prefix.clone(),
-        },
-        Dependency::Service { namespace, name } => Read::Service {
-            namespace: namespace.as_str().into(),
-            name: name.clone(),
-        },
-        Dependency::Services { namespace } => Read::Services {
-            namespace: all(namespace),
-        },
-        Dependency::Nodes => Read::Nodes,
-        Dependency::Proxies => Read::Services { namespace: None },
-        Dependency::Sources(service) => Read::Sources(service.clone()),
+    Ok(Some(match key {
+        Dependency::Variable { namespace, path } => {
+            let read = read::variable(namespace.as_str().into(), path.clone());
+            read.send(api, query).await?.map(|found| {
+                Data::Variable(found.map(|found| Variable {
+                    items: found.items.0.clone(),
+                    ..variable(&found.meta)
+                }))
+            })
+        }
+        Dependency::Variables { namespace, prefix } => {
+            let read = read::variables(all(namespace), prefix.clone());
+            let reply = read.send(api, query).await?;
+            reply.map(|found| Data::Variables(found.iter().map(variable).collect()))
+        }
+        Dependency::Service { namespace, name } => {
+            let read = read::service(namespace.as_str().into(), name.clone());
+            let reply = read.send(api, query).await?;
+            reply.map(|found| Data::Service(found.into_iter().map(instance).collect()))
+        }
+        Dependency::Services { namespace } => {
+            let reply = read::services(all(namespace)).send(api, query).await?;
+            reply.map(|found| Data::Services(summaries(found)))
+        }
+        Dependency::Nodes => {
+            let reply = read::nodes().send(api, query).await?;
+            reply.map(|found| Data::Nodes(found.iter().map(|n| node(n)).collect()))
+        }
+        Dependency::Proxies => {
+            let mut reply = read::services(None).send(api, query).await?;
+            reply.value.retain(|one| one.name.ends_with(PROXY_SUFFIX));
+            reply.map(|found| Data::Service(found.into_iter().map(instance).collect()))
+        }
+        Dependency::Sources(service) => {
+            let reply = read::sources(service.clone()).send(api, query).await?;
+            reply.map(Data::Sources)
+        }
         // The renderer reads files, and the others have requests of their own.
         Dependency::File { .. }
         | Dependency::Token { .. }
         | Dependency::Certificate { .. }
         | Dependency::VaultToken
         | Dependency::VaultSecret { .. }
-        | Dependency::VaultNames { .. } => return None,
-    })
+        | Dependency::VaultNames { .. } => return Ok(None),
+    }))
 }
 
 /// Nomad's name of a value, which its events show.
@@ -280,27 +301,6 @@ pub(super) fn unknown(key: &Dependency, data: Option<&Data>) -> (String, bool) {
         Some(Data::Failed(reason)) => (format!("{name}: {reason}"), true),
         data => (name, data.is_some()),
     }
-}
-
-fn value_of(key: &Dependency, body: Body) -> Option<Data> {
-    Some(match (key, body) {
-        (_, Body::Variable(found)) => Data::Variable(found.map(|found| Variable {
-            items: found.items.0.clone(),
-            ..variable(&found.meta)
-        })),
-        (_, Body::Variables(found)) => Data::Variables(found.iter().map(variable).collect()),
-        (Dependency::Services { .. }, Body::Services(found)) => Data::Services(summaries(found)),
-        (Dependency::Proxies, Body::Services(found)) => {
-            let proxies = found
-                .into_iter()
-                .filter(|one| one.name.ends_with(PROXY_SUFFIX));
-            Data::Service(proxies.map(instance).collect())
-        }
-        (_, Body::Services(found)) => Data::Service(found.into_iter().map(instance).collect()),
-        (_, Body::Sources(found)) => Data::Sources(found),
-        (_, Body::Nodes(found)) => Data::Nodes(found.iter().map(|n| node(n)).collect()),
-        _ => return None,
-    })
 }
 
 fn variable(of: &VariableMeta) -> Variable {

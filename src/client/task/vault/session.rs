@@ -22,7 +22,7 @@ use tumen_model::Index;
 use tumen_model::acl::access::TaskCaller;
 use tumen_model::acl::identity::TokenRequest;
 use tumen_model::job::vault::VaultAccess;
-use tumen_rpc::api::{Body, Query, Read};
+use tumen_rpc::api::{Query, read};
 use tumen_template::{Data, Dependency};
 
 /// The pauses between attempts to log in.
@@ -194,9 +194,11 @@ impl Inner {
             task: self.task.task.clone(),
             identity: self.access.identity(),
         };
-        let response = self.vault.api.read(Query::now(Read::Token(request))).await;
+        let response = read::token(request)
+            .send(&*self.vault.api, Query::now)
+            .await;
         let response = response.map_err(|e| format!("no identity from the servers: {e}"))?;
-        let Body::Token(Some(identity)) = response.body else {
+        let Some(identity) = response.value else {
             return Err("the servers give the task no identity".to_string());
         };
         let role = match self.access.role.as_str() {
