@@ -3,8 +3,6 @@
 mod http_server;
 mod peers;
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -13,7 +11,6 @@ use tokio_util::sync::CancellationToken;
 
 use tumen_client as client;
 use tumen_client::{Client, Identity};
-use tumen_consensus as consensus;
 use tumen_consensus::Consensus;
 use tumen_drivers::Drivers;
 use tumen_env::{Env, Listener, Store};

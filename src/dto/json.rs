@@ -144,11 +144,12 @@ impl<'de> Deserializer<'de> for Lenient<'_> {
         match self.value {
             Value::Null => visitor.visit_map(LenientMap::new(Map::new(), path)),
             Value::Object(entries) => {
-                path.locate({ visitor.visit_map(LenientMap::new(rename(entries, fields), path)) })
+                path.locate(visitor.visit_map(LenientMap::new(rename(entries, fields), path)))
             }
-            Value::Array(_) => {
-                path.locate({ Err(serde::de::Error::invalid_type(Unexpected::Seq, &visitor)) })
-            }
+            Value::Array(_) => path.locate(Err(serde::de::Error::invalid_type(
+                Unexpected::Seq,
+                &visitor,
+            ))),
             value => Lenient { value, path }.deserialize_any(visitor),
         }
     }

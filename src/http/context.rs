@@ -322,13 +322,3 @@ pub(crate) fn unexpected_reply(reply: &CallResponse) -> HttpError {
     tracing::error!(target: "http", ?reply, "result of a write has the wrong type");
     HttpError::failed("the server sent a result of the wrong type")
 }
-
-impl<T> From<&Reply<T>> for Meta {
-    fn from(reply: &Reply<T>) -> Self {
-        Self {
-            index: reply.index,
-            contact: Some((reply.known_leader, reply.last_contact.as_millis())),
-            next_token: String::new(),
-        }
-    }
-}

@@ -7,11 +7,11 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use serde::Serialize;
 
-use tumen_rpc::QueryResponse;
+use tumen_rpc::api::Reply;
 
 use super::error::HttpError;
 use super::kept_json::Kept;
-use crate::pretty_json::indent;
+use super::pretty_json::indent;
 
 const INDEX: HeaderName = HeaderName::from_static("x-nomad-index");
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-nomad-knownleader");
@@ -28,16 +28,17 @@ pub(crate) struct Meta {
     pub next_token: String,
 }
 
-impl Meta {
-    /// Describes a read.
-    pub(crate) fn of(reply: &QueryResponse) -> Self {
+impl<T> From<&Reply<T>> for Meta {
+    fn from(reply: &Reply<T>) -> Self {
         Self {
             index: reply.index,
             contact: Some((reply.known_leader, reply.last_contact.as_millis())),
             next_token: String::new(),
         }
     }
+}
 
+impl Meta {
     /// Describes a write.
     pub(crate) fn written(index: u64) -> Self {
         Self {

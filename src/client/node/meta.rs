@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 
 use crate::state_db::{DynamicMeta, StateDb};

@@ -3,7 +3,6 @@
 //! They stay when Vault no longer responds: its tasks go on, and would otherwise be replaced. They
 //! are also saved, for the next run of the agent.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
