@@ -5,16 +5,12 @@ use std::time::Duration;
 use tumen::client::driver::TaskVolume;
 use tumen::client::driver::exec::IdRanges;
 use tumen::model::volume::VolumeMount;
+use tumen_test_support::{Need, are_met};
 
 use super::*;
 
-/// `None`: this user cannot isolate processes.
-fn fixture() -> Option<Fixture> {
-    if !rustix::process::geteuid().is_root() {
-        eprintln!("skipped: only root can isolate processes");
-        return None;
-    }
-    Some(Fixture::of(Kind::Exec, ExecOptions::default()))
+fn fixture() -> Fixture {
+    Fixture::of(Kind::Exec, ExecOptions::default())
 }
 
 async fn start(f: &Fixture, spec: TaskSpec) -> Result<TaskHandle, String> {
@@ -24,7 +20,8 @@ async fn start(f: &Fixture, spec: TaskSpec) -> Result<TaskHandle, String> {
 
 #[tokio::test]
 async fn a_task_sees_only_its_own_processes_and_files() {
-    let Some(f) = fixture() else { return };
+    require!(Root, Namespaces);
+    let f = fixture();
     let found = f.driver.fingerprint().await;
     assert!(found.healthy, "{found:?}");
     let script = "id -un; pwd; ls /private; ls -d /work /root /home /var 2>/dev/null
@@ -43,7 +40,8 @@ async fn a_task_sees_only_its_own_processes_and_files() {
 
 #[tokio::test]
 async fn commands_run_inside_also_after_a_restart_of_the_agent() {
-    let Some(f) = fixture() else { return };
+    require!(Root, Namespaces);
+    let f = fixture();
     let handle = f.start("echo $$; exec sleep 1000").await;
     f.log_has("\n").await;
     let pid = f.log("stdout").trim().to_string();
@@ -75,13 +73,15 @@ async fn commands_run_inside_also_after_a_restart_of_the_agent() {
 
 #[tokio::test]
 async fn a_command_inside_can_have_a_terminal() {
-    let Some(f) = fixture() else { return };
+    require!(Root, Namespaces);
+    let f = fixture();
     in_terminal(&f).await;
 }
 
 #[tokio::test]
 async fn nothing_outlives_an_isolated_task() {
-    let Some(f) = fixture() else { return };
+    require!(Root, Namespaces, Pgrep);
+    let f = fixture();
     let mark = format!("{}", 1_000_000 + std::process::id());
     let handle = f
         .start(&format!("setsid sleep {mark} & echo; exec sleep 1000"))
@@ -102,11 +102,8 @@ async fn nothing_outlives_an_isolated_task() {
 
 #[tokio::test]
 async fn a_task_above_its_memory_limit_is_oom_killed() {
-    let Some(f) = fixture() else { return };
-    if f.driver.fingerprint().await.description != "Healthy" {
-        eprintln!("skipped: this machine has no usable cgroups");
-        return;
-    }
+    require!(Root, Namespaces, Cgroups);
+    let f = fixture();
     let mut spec = f.script("exec tail /dev/zero");
     spec.resources.memory_mb = 20;
     let handle = start(&f, spec).await.unwrap();
@@ -121,7 +118,8 @@ async fn a_task_above_its_memory_limit_is_oom_killed() {
 /// Neither the task nor a command beside it can leave its cores.
 #[tokio::test]
 async fn a_task_stays_on_its_cores() {
-    let Some(f) = fixture() else { return };
+    require!(Root, Namespaces);
+    let f = fixture();
     let usable = f.env.host.facts(f.dir.path()).await.numa;
     let last = *usable.values().flatten().last().unwrap();
     let allowed = "grep Cpus_allowed_list /proc/self/status | cut -f 2";
@@ -130,7 +128,7 @@ async fn a_task_stays_on_its_cores() {
     let handle = start(&f, spec).await.unwrap();
     f.log_has("\n").await;
     assert_eq!(f.log("stdout"), format!("{last}\n"));
-    if f.driver.fingerprint().await.description == "Healthy" {
+    if are_met(&[Need::Cgroups]) {
         let escape = format!("taskset -cp 0-{last} $$ >/dev/null 2>&1; {allowed}");
         assert_eq!(
             run(&f, &handle, &escape, "").await,
@@ -147,7 +145,8 @@ async fn a_task_stays_on_its_cores() {
 
 #[tokio::test]
 async fn volumes_are_mounted() {
-    let Some(f) = fixture() else { return };
+    require!(Root, Namespaces);
+    let f = fixture();
     let data = tempfile::tempdir().unwrap();
     std::fs::write(data.path().join("in"), "found\n").unwrap();
     std::fs::set_permissions(data.path(), PermissionsExt::from_mode(0o777)).unwrap();
@@ -171,7 +170,8 @@ async fn volumes_are_mounted() {
 /// A link that the task has made does not lead a mount out of its directory.
 #[tokio::test]
 async fn mount_points_are_not_found_through_links() {
-    let Some(f) = fixture() else { return };
+    require!(Root, Namespaces);
+    let f = fixture();
     let mut spec = f.script("true");
     let outside = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(outside.path(), f.root().join("web/data")).unwrap();
@@ -189,7 +189,8 @@ async fn mount_points_are_not_found_through_links() {
 
 #[tokio::test]
 async fn users_and_capabilities_are_limited() {
-    let Some(f) = fixture() else { return };
+    require!(Root, Namespaces);
+    let f = fixture();
     let script = "grep -E 'Cap(Eff|Bnd)' /proc/self/status";
     let mut spec = f.script(script);
     let DriverConfig::Exec(config) = &mut spec.config else {
@@ -227,7 +228,8 @@ async fn users_and_capabilities_are_limited() {
 
 #[tokio::test]
 async fn the_error_names_a_command_that_is_missing_inside() {
-    let Some(f) = fixture() else { return };
+    require!(Root, Namespaces);
+    let f = fixture();
     let mut spec = f.script("");
     if let DriverConfig::Exec(config) = &mut spec.config {
         config.command = "/no/such".to_string();

@@ -24,6 +24,7 @@ use tumen::model::driver_config::DriverConfig;
 use tumen::model::job::LogConfig;
 use tumen::model::{AllocId, ConfigValue};
 use tumen::rpc::node::{ExecInput, ExecOutput};
+use tumen_test_support::require;
 
 const LIMIT: Duration = Duration::from_secs(90);
 
@@ -317,10 +318,7 @@ async fn nothing_outlives_the_task() {
 /// The user can write to the task's directory, but cannot replace the agent's supervisor files.
 #[tokio::test]
 async fn another_user_can_only_write_to_the_tasks_directory() {
-    if !rustix::process::geteuid().is_root() {
-        eprintln!("skipped: only root can run tasks as another user");
-        return;
-    }
+    require!(Root);
     let f = Fixture::new();
     let mut spec = f.script("echo mine > it; cat it; mv private stolen || echo kept; sleep 1000");
     spec.user = "nobody".to_string();
@@ -349,10 +347,7 @@ async fn orphaned_tasks_are_killed() {
 /// What ends or limits the agent's service must not reach its tasks.
 #[tokio::test]
 async fn a_task_leaves_the_cgroups_of_the_agent() {
-    if !rustix::process::geteuid().is_root() {
-        eprintln!("skipped: only root can create cgroups");
-        return;
-    }
+    require!(Root, Cgroups);
     let f = Fixture::new();
     let handle = f.start("cat /proc/self/cgroup; echo; sleep 1000").await;
     f.log_has("\n\n").await;

@@ -1,4 +1,4 @@
-//! Ports for the agents that a test starts. Included by every test program that needs them.
+//! Ports for the programs that a test starts.
 
 use std::net::{TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU16, Ordering};
