@@ -1,23 +1,12 @@
-//! Certificates for requests from outside, from a real ACME server where the environment variable
-//! `TUMEN_PEBBLE` names a Pebble.
+//! Certificates of the ingress, from a real ACME server: Pebble.
 
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
-use crate::agent::Agent;
-use crate::ports::free_ports;
-use crate::zone::Zone;
+use tumen_test_support::{Need, free_ports, require};
 
-/// A process that ends with the test.
-pub struct Killed(pub Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        self.0.kill().ok();
-        self.0.wait().ok();
-    }
-}
+use crate::harness::{Agent, Process, User, eventually};
+use crate::mocks::zone::Zone;
 
 const JOB: &str = r#"
 job "web" {
@@ -60,25 +49,14 @@ fn a_wildcard_is_checked_in_dns() {
     gets_certificate("dns-01", "_~node~consul");
 }
 
-/// The authority looks the host up in the agent's own name server, and TXT records in a [`Zone`].
+/// The CA looks the host up in the agent's own name server, and TXT records in a [`Zone`].
 /// `variable`: the name of the only certificate.
 fn gets_certificate(challenge: &str, variable: &str) {
-    let Ok(pebble) = std::env::var("TUMEN_PEBBLE") else {
-        eprintln!("skipped: TUMEN_PEBBLE does not name a Pebble");
-        return;
-    };
+    require!(Pebble, Curl);
     let dir = tempfile::tempdir().unwrap();
-    let tls = |args: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tumen"));
-        let ran = command
-            .arg("tls")
-            .args(args)
-            .current_dir(dir.path())
-            .output();
-        assert!(ran.unwrap().status.success());
-    };
-    tls(&["ca", "create"]);
-    tls(&["cert", "create", "-server"]);
+    let user = User::in_dir(dir.path());
+    user.ok(&["tls", "ca", "create"]);
+    user.ok(&["tls", "cert", "create", "-server"]);
     let file = |name: &str| dir.path().join(name).display().to_string();
     let [dns, http, https, directory, management] = free_ports();
     let zone = Zone::start();
@@ -93,24 +71,19 @@ fn gets_certificate(challenge: &str, variable: &str) {
         "tlsPort": https,
     }});
     std::fs::write(file("pebble.json"), config.to_string()).unwrap();
-    let pebble = Command::new(pebble)
+    let mut pebble = Command::new(Need::Pebble.program());
+    pebble
         .args(["-config", &file("pebble.json"), "-dnsserver"])
         .arg(format!("127.0.0.1:{resolver}"))
         .env("PEBBLE_VA_NOSLEEP", "1")
-        .env("PEBBLE_WFE_NONCEREJECT", "0")
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn();
-    let _pebble = Killed(pebble.unwrap());
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while TcpStream::connect(("127.0.0.1", directory)).is_err() {
-        assert!(Instant::now() < deadline, "Pebble does not start");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        .env("PEBBLE_WFE_NONCEREJECT", "0");
+    let _pebble = Process::with_log(&mut pebble, dir.path().join("pebble.log"));
+    eventually("Pebble listens", || {
+        TcpStream::connect(("127.0.0.1", directory)).ok()
+    });
 
     // The client reads and writes the certificates with the rights of its node.
-    let agent = Agent::with_access_control_and(&format!(
+    let agent = Agent::with_acl(&format!(
         r#"
 name = "shop"
 ports {{
@@ -134,12 +107,14 @@ client {{
 "#,
         file("nomad-agent-ca.pem")
     ));
-    agent.submit(JOB, &[]);
-    agent.eventually("the host has a certificate of the authority", |_| {
+    agent.submit(JOB);
+    eventually("the host has a certificate of the CA", || {
         let url = format!("https://shop.node.consul:{https}/");
         let ran = Command::new("curl")
             .args([
                 "-skv",
+                "--noproxy",
+                "*",
                 "--resolve",
                 &format!("shop.node.consul:{https}:127.0.0.1"),
                 &url,
@@ -152,12 +127,12 @@ client {{
             .then_some(())
     });
     // Nothing listens on the port of the service.
-    let page = agent.page("/ui/services/web");
+    let page = agent.get("/ui/services/web");
     let counts =
         regex::Regex::new(r"days left.*>1</td><td[^>]*>([1-9]\d*)</td><td[^>]*>(\d+)<").unwrap();
     let counts = counts.captures(&page).unwrap_or_else(|| panic!("{page}"));
     assert_eq!(counts[1], counts[2], "all requests are errors");
-    let vars = agent.eventually("the answer is removed", |agent| {
+    let vars = eventually("the answer is removed", || {
         let vars = agent.ok(&["var", "list"]);
         (!vars.contains("challenges") && zone.is_empty()).then_some(vars)
     });

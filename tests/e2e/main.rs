@@ -1,5 +1,7 @@
-//! Tests the files of tasks with agents of the built program: artifacts and what follows an
-//! allocation to its replacement.
+//! Tests the built program from outside: real agents, commands, containers and browsers.
+//!
+//! They are one program, so that they share one queue: most of them wait for processes. A test
+//! begins with `require!` for what it needs of the machine.
 
 #![allow(
     clippy::unwrap_used,
@@ -7,31 +9,16 @@
     reason = "a test that panics fails"
 )]
 
+mod harness;
+mod mocks;
+
 mod access;
-mod agent;
-mod artifacts;
-mod audit;
-mod certificates;
-mod cores;
-mod data;
-mod debug;
-mod events;
-mod identities;
-mod inspection;
-mod lists;
-mod namespaces;
-mod operations;
-#[path = "../common/ports.rs"]
-mod ports;
-#[path = "../common/provider.rs"]
-mod provider;
-mod quotas;
-mod real_vault;
-mod secrets;
-mod sign_in;
-mod stored_state;
+mod acme;
+mod browser;
+mod clients;
+mod docker;
+mod operator;
+mod tasks;
+mod testnet;
+mod tls;
 mod vault;
-mod vault_program;
-mod vault_server;
-mod volumes;
-mod zone;

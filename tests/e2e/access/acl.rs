@@ -1,16 +1,13 @@
 //! Tests access control: who may send which request, and what a task may read.
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use serde_json::{Value, json};
-use tumen::model::access::{Capability, PoolCapability, VariableCapability, VolumeCapability};
+use tumen_test_support::root;
 
-use crate::agent::Agent;
+use crate::harness::{Agent, LIMIT, Process, eventually};
 
 /// An object that does not exist. Who may not see it must not learn that.
 const UNKNOWN: &str = "00000000-1111-2222-3333-444444444444";
@@ -111,9 +108,7 @@ fn body(method: &str, path: &str) -> Value {
 fn permitted(agent: &Agent, (method, path): (&str, &str), token: &str) -> bool {
     let address = agent.address.strip_prefix("http://").unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
-    stream
-        .set_read_timeout(Some(Duration::from_secs(60)))
-        .unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
     let socket = path.ends_with("/exec") || path.ends_with("/action");
     let connection = if socket {
         "Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
@@ -148,26 +143,70 @@ fn permitted(agent: &Agent, (method, path): (&str, &str), token: &str) -> bool {
     }
 }
 
+/// The capabilities in a namespace, apart from `deny`.
+const CAPABILITIES: &[&str] = &[
+    "list-jobs",
+    "parse-job",
+    "read-job",
+    "submit-job",
+    "dispatch-job",
+    "read-logs",
+    "read-fs",
+    "alloc-exec",
+    "alloc-node-exec",
+    "alloc-lifecycle",
+    "sentinel-override",
+    "csi-register-plugin",
+    "csi-write-volume",
+    "csi-read-volume",
+    "csi-list-volume",
+    "csi-mount-volume",
+    "list-scaling-policies",
+    "read-scaling-policy",
+    "read-job-scaling",
+    "scale-job",
+    "submit-recommendation",
+    "host-volume-create",
+    "host-volume-register",
+    "host-volume-write",
+    "host-volume-delete",
+    "host-volume-read",
+    "register-job",
+    "revert-job",
+    "deregister-job",
+    "purge-job",
+    "evaluate-job",
+    "plan-job",
+    "stable-job",
+    "tag-job-version",
+    "force-periodic-job",
+    "fail-deployment",
+    "pause-deployment",
+    "promote-deployment",
+    "unblock-deployment",
+    "cancel-deployment",
+    "set-alloc-health-deployment",
+    "gc-allocation",
+    "pause-allocation",
+    "delete-service-registration",
+];
+
 /// Policies that permit one thing each, by the name of what they permit.
 fn single_rights() -> Vec<(String, String)> {
-    let namespace = Capability::ALL.iter().map(|c| {
-        let name = c.as_str();
+    let namespace = CAPABILITIES.iter().map(|name| {
         let rules = format!("namespace \"default\" {{ capabilities = [\"{name}\"] }}");
         (format!("`{name}`"), rules)
     });
-    let variables = VariableCapability::ALL.iter().map(|c| {
-        let name = c.as_str();
+    let variables = ["list", "read", "write", "destroy"].map(|name| {
         let path = format!("path \"*\" {{\n capabilities = [\"{name}\"]\n}}");
         let rules = format!("namespace \"default\" {{\n variables {{\n {path}\n }}\n}}");
         (format!("variables `{name}`"), rules)
     });
-    let pools = PoolCapability::ALL.iter().map(|c| {
-        let name = c.as_str();
+    let pools = ["read", "write", "delete"].map(|name| {
         let rules = format!("node_pool \"*\" {{ capabilities = [\"{name}\"] }}");
         (format!("node_pool `{name}`"), rules)
     });
-    let volumes = VolumeCapability::ALL.iter().map(|c| {
-        let name = c.as_str();
+    let volumes = ["mount-readonly", "mount-readwrite"].map(|name| {
         let rules = format!("host_volume \"*\" {{ capabilities = [\"{name}\"] }}");
         (format!("host_volume `{name}`"), rules)
     });
@@ -179,42 +218,45 @@ fn single_rights() -> Vec<(String, String)> {
                 (format!("{kind} `{grade}`"), rules)
             })
         });
-    let all = namespace
+    namespace
         .chain(variables)
         .chain(pools)
         .chain(volumes)
-        .chain(grades);
-    all.filter(|(name, _)| !name.contains("deny")).collect()
+        .chain(grades)
+        .collect()
 }
 
 /// Creates a token with these rules; returns its secret.
 fn token(agent: &Agent, name: &str, rules: &str) -> String {
-    std::fs::write(agent.path("rules.hcl"), rules).unwrap();
-    agent.ok(&["acl", "policy", "apply", name, "rules.hcl"]);
-    let create = [
-        "acl",
-        "token",
-        "create",
-        "-policy",
-        name,
-        "-t",
-        "{{.SecretID}}",
-    ];
-    agent.ok(&create).trim().to_owned()
+    let put = |path: &str, body: Value| {
+        let response = agent.request("PUT", path, &body.to_string()).unwrap();
+        assert_eq!(response.status, 200, "{response:?}");
+        response.body
+    };
+    put(
+        &format!("/v1/acl/policy/{name}"),
+        json!({"Name": name, "Rules": rules}),
+    );
+    let token = put(
+        "/v1/acl/token",
+        json!({"Type": "client", "Policies": [name]}),
+    );
+    let token: Value = serde_json::from_str(&token).unwrap();
+    token["SecretID"].as_str().unwrap().to_owned()
 }
 
 /// The right that each request of the API needs, found by sending it with tokens that permit a
 /// single thing. The result is a page of the documentation.
 #[test]
 fn every_request_needs_the_documented_right() {
-    let agent = Agent::with_access_control();
+    let agent = Agent::with_acl("");
     let rights: Vec<(String, String)> = single_rights()
         .iter()
         .enumerate()
         .map(|(n, (name, rules))| (name.clone(), token(&agent, &format!("right-{n}"), rules)))
         .collect();
-    let management = agent.ok(&["acl", "token", "self", "-t", "{{.SecretID}}"]);
-    let api = include_str!("../../docs/http-api.md");
+    let management = agent.token();
+    let api = include_str!("../../../docs/http-api.md");
     let (supported, _) = api.split_once("## Not supported").unwrap();
     let mut rows = String::new();
     for request in requests(supported) {
@@ -236,16 +278,16 @@ fn every_request_needs_the_documented_right() {
             match sufficient[..] {
                 [] => "a management token".to_owned(),
                 _ if sufficient.len() == rights.len() => "any token".to_owned(),
-                _ if capabilities.count() == Capability::ALL.len() - 1 => {
+                _ if capabilities.count() == CAPABILITIES.len() => {
                     "any capability in the namespace".to_owned()
                 }
                 _ => sufficient.join(" or "),
             }
         };
-        assert!(permitted(&agent, request, management.trim()), "{request:?}");
+        assert!(permitted(&agent, request, management), "{request:?}");
         rows.push_str(&format!("| `{} {}` | {needed} |\n", request.0, request.1));
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/access-rights.md");
+    let path = &root().join("docs/access-rights.md");
     let page = std::fs::read_to_string(path).unwrap();
     let (head, _) = page.split_once("|---|---|\n").unwrap();
     let expected = format!("{head}|---|---|\n{rows}");
@@ -260,17 +302,13 @@ fn every_request_needs_the_documented_right() {
 /// The commands of `docs/access-control.md`.
 #[test]
 fn the_documented_commands_work() {
-    let page = include_str!("../../docs/access-control.md");
+    let page = include_str!("../../../docs/access-control.md");
     let mut blocks = page.split("\n```").skip(1).step_by(2);
     let script: String = blocks
         .by_ref()
         .filter(|block| block.starts_with('\n'))
         .collect();
-    let agent = Agent::spawn("acl {\n  enabled = true\n}\n");
-    agent.eventually("there is a leader", |agent| {
-        let leader = agent.run(&["operator", "api", "/v1/status/leader"]);
-        leader.status.success().then_some(())
-    });
+    let agent = Agent::before_bootstrap("");
     let out = agent.shell(&script);
     assert!(
         out.contains("Successfully wrote \"reader\" ACL policy!"),
@@ -282,7 +320,7 @@ fn the_documented_commands_work() {
 /// A job reads its own variables, and others only with a policy for it.
 #[test]
 fn a_task_reads_what_its_job_may_read() {
-    let agent = Agent::with_access_control();
+    let agent = Agent::with_acl("");
     agent.ok(&["var", "put", "nomad/jobs/reads", "a=own"]);
     agent.ok(&["var", "put", "app/db", "a=other"]);
     let job = |path: &str| {
@@ -294,12 +332,12 @@ fn a_task_reads_what_its_job_may_read() {
              }}\n    }}\n  }}\n}}\n"
         )
     };
-    agent.submit(&job("nomad/jobs/reads"), &[]);
+    agent.submit(&job("nomad/jobs/reads"));
     assert_eq!(agent.output("reads"), "own");
     agent.ok(&["job", "stop", "-purge", "-detach", "reads"]);
 
-    agent.submit(&job("app/db"), &[]);
-    agent.eventually("the template waits", |agent| {
+    agent.submit(&job("app/db"));
+    eventually("the template waits", || {
         let allocs = agent.api("/v1/job/reads/allocations");
         let pending = allocs[0]["ClientStatus"] == "pending";
         (pending && allocs[0].to_string().contains("Missing")).then_some(())
@@ -322,11 +360,11 @@ fn a_task_reads_what_its_job_may_read() {
 /// CVE-2022-3867.
 #[test]
 fn streams_end_with_their_token() {
-    let agent = Agent::with_access_control();
+    let agent = Agent::with_acl("");
     let job = "job \"talks\" {\n  group \"g\" {\n    task \"t\" {\n      driver = \"raw_exec\"\n      \
                config {\n        command = \"/bin/sh\"\n        args = [\"-c\", \"echo begun; sleep 600\"]\n      \
                }\n    }\n  }\n}\n";
-    agent.submit(job, &[]);
+    agent.submit(job);
     let alloc = agent.alloc("talks", "running");
     let alloc = alloc["ID"].as_str().unwrap();
     let rules = "namespace \"default\" {\n  capabilities = [\"read-job\", \"read-logs\", \
@@ -345,16 +383,10 @@ fn streams_end_with_their_token() {
             "echo begun; sleep 600",
         ],
     ];
-    let streams = streams.map(|args| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tumen"));
-        command.args(args).env("NOMAD_ADDR", &agent.address);
-        command.env("NOMAD_TOKEN", &secret).stdin(Stdio::null());
-        let mut stream = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut begun = [0; 6];
-        let output = stream.stdout.as_mut().unwrap();
-        output.read_exact(&mut begun).unwrap();
-        assert_eq!(&begun, b"begun\n");
-        RefCell::new(stream)
+    let mut streams = streams.map(|args| {
+        let mut stream = Process::piped(agent.command(&args).env("NOMAD_TOKEN", &secret));
+        assert_eq!(stream.line_with("begun"), "begun");
+        stream
     });
     let own = agent.ok(&[
         "acl",
@@ -366,10 +398,8 @@ fn streams_end_with_their_token() {
         "{{.AccessorID}}",
     ]);
     agent.ok(&["acl", "token", "delete", own.trim()]);
-    agent.eventually("both streams have ended", |_| {
-        let mut ended = streams
-            .iter()
-            .map(|stream| stream.borrow_mut().try_wait().unwrap());
-        ended.all(|ended| ended.is_some()).then_some(())
+    eventually("both streams have ended", || {
+        let has_ended = |stream: &mut Process| stream.status().is_some();
+        streams.iter_mut().all(has_ended).then_some(())
     });
 }

@@ -2,18 +2,18 @@
 
 use serde_json::Value;
 
-use crate::agent::Agent;
+use crate::harness::Agent;
 
 /// The example, which writes to `dir`.
 fn example(dir: &std::path::Path) -> String {
     let path = dir.join("audit.log").display().to_string();
-    include_str!("../../examples/audit.agent.hcl").replace("/var/log/tumen/audit.log", &path)
+    include_str!("../../../examples/audit.agent.hcl").replace("/var/log/tumen/audit.log", &path)
 }
 
 #[test]
 fn changes_are_recorded_with_who_made_them() {
     let dir = tempfile::tempdir().unwrap();
-    let agent = Agent::with_access_control_and(&example(dir.path()));
+    let agent = Agent::with_acl(&example(dir.path()));
     let lines = || -> Vec<Value> {
         let text = std::fs::read_to_string(dir.path().join("audit.log")).unwrap();
         text.lines()

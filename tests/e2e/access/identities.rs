@@ -7,7 +7,7 @@ use ring::signature::{
 };
 use serde_json::Value;
 
-use crate::agent::Agent;
+use crate::harness::{Agent, TUMEN, eventually};
 
 /// The claims of a token that is signed with one of the published keys.
 fn claims(agent: &Agent, token: &str) -> Value {
@@ -34,8 +34,8 @@ fn claims(agent: &Agent, token: &str) -> Value {
 
 #[test]
 fn other_programs_can_verify_which_task_they_talk_to() {
-    let agent = Agent::start("");
-    agent.submit(include_str!("../../examples/identity.nomad.hcl"), &[]);
+    let agent = Agent::dev("");
+    agent.submit(include_str!("../../../examples/identity.nomad.hcl"));
     let seen = agent.output("identity");
     let [default, api]: [&str; 2] = seen
         .split_whitespace()
@@ -65,7 +65,7 @@ fn other_programs_can_verify_which_task_they_talk_to() {
         .as_str()
         .unwrap()
         .to_string();
-    let mut shown = std::fs::read_to_string(agent.path("agent.log")).unwrap();
+    let mut shown = agent.log();
     for path in [
         "/v1/allocation/ID",
         "/v1/job/identity",
@@ -85,10 +85,10 @@ fn other_programs_can_verify_which_task_they_talk_to() {
 /// A task reads its own variables through the API with `NOMAD_TOKEN`, which is useless once it ended.
 #[test]
 fn a_task_uses_the_api_with_its_identity() {
-    let agent = Agent::with_access_control();
+    let agent = Agent::with_acl("");
     agent.ok(&["var", "put", "nomad/jobs/worker", "a=own"]);
     agent.ok(&["var", "put", "app/db", "a=other"]);
-    let (program, address) = (env!("CARGO_BIN_EXE_tumen"), &agent.address);
+    let (program, address) = (TUMEN, &agent.address);
     let get = format!("{program} var get -item=a");
     let job = format!(
         r#"
@@ -111,7 +111,7 @@ job "worker" {{
   }}
 }}"#
     );
-    agent.submit(&job, &[]);
+    agent.submit(&job);
     let output = agent.output("worker");
     let (own, rest) = output.split_once('\n').unwrap();
     assert_eq!(own, "own", "{output}");
@@ -125,12 +125,9 @@ job "worker" {{
 /// A task reaches the API through a socket in its directory, which always wants a token.
 #[test]
 fn a_task_reaches_the_api_through_its_socket() {
-    let agent = Agent::start("");
+    let agent = Agent::dev("");
     agent.ok(&["var", "put", "app/db", "a=secret"]);
-    let get = format!(
-        "{} var get -item=a app/db 2>&1",
-        env!("CARGO_BIN_EXE_tumen")
-    );
+    let get = format!("{} var get -item=a app/db 2>&1", TUMEN);
     let job = |driver: &str| {
         format!(
             r#"
@@ -151,7 +148,7 @@ job "{driver}" {{
 }}"#
         )
     };
-    agent.submit(&job("raw_exec"), &[]);
+    agent.submit(&job("raw_exec"));
     let output = agent.output("raw_exec");
     let lines: Vec<&str> = output.lines().filter(|line| !line.is_empty()).collect();
     assert_eq!(lines[0], "secret", "{output}");
@@ -163,8 +160,8 @@ job "{driver}" {{
 #[test]
 fn an_issuer_is_published_with_its_keys() {
     let issuer = "https://tumen.example:4646";
-    let agent = Agent::spawn(&format!("server {{\n  oidc_issuer = \"{issuer}\"\n}}\n"));
-    agent.eventually("the keys are published", |agent| {
+    let agent = Agent::dev(&format!("server {{\n  oidc_issuer = \"{issuer}\"\n}}\n"));
+    eventually("the keys are published", || {
         let found = agent.run(&["operator", "api", "/.well-known/openid-configuration"]);
         let found: Value = serde_json::from_slice(&found.stdout).ok()?;
         assert_eq!(found["issuer"], issuer);
@@ -179,8 +176,8 @@ fn an_issuer_is_published_with_its_keys() {
 /// A namespace says which additional claims its identities can have.
 #[test]
 fn an_identity_has_the_claims_of_its_namespace() {
-    let agent = Agent::start("");
-    let rules = include_str!("../../examples/team.namespace.hcl").replace("team-a", "default");
+    let agent = Agent::dev("");
+    let rules = include_str!("../../../examples/team.namespace.hcl").replace("team-a", "default");
     std::fs::write(agent.path("rules.hcl"), rules).unwrap();
     agent.ok(&["namespace", "apply", "rules.hcl"]);
     let job = r#"
@@ -207,7 +204,7 @@ job "claims" {
   }
 }
 "#;
-    agent.submit(job, &[]);
+    agent.submit(job);
     let token = agent.output("claims");
     assert_eq!(claims(&agent, token.trim())["extra_claims"]["owner"], "ada");
     std::fs::write(
@@ -222,7 +219,7 @@ job "claims" {
 
 #[test]
 fn a_node_has_an_identity_that_can_be_replaced() {
-    let agent = Agent::start("");
+    let agent = Agent::dev("");
     let nodes = agent.api("/v1/nodes");
     let id = nodes[0]["ID"].as_str().unwrap();
     let shown = agent.ok(&["node", "identity", "get", &id[..8]]);

@@ -1,22 +1,16 @@
 //! Tests namespaces with the real program: separate jobs, and who sees them.
 
-use crate::agent::Agent;
+use crate::harness::{Agent, eventually};
 
 /// Prints its namespace.
 const JOB: &str = "job \"same\" {\n  type = \"batch\"\n  group \"g\" {\n    task \"t\" {\n      \
                    driver = \"raw_exec\"\n      config {\n        command = \"/bin/sh\"\n        \
                    args = [\"-c\", \"echo $NOMAD_NAMESPACE\"]\n      }\n    }\n  }\n}\n";
 
-fn error(agent: &Agent, args: &[&str]) -> String {
-    let ran = agent.run(args);
-    assert!(!ran.status.success(), "{args:?}");
-    String::from_utf8(ran.stderr).unwrap()
-}
-
 /// The output of the job `same` of a namespace.
 fn output(agent: &Agent, namespace: &str) -> String {
     let path = format!("/v1/job/same/allocations?namespace={namespace}");
-    let id = agent.eventually("the job is complete", |agent| {
+    let id = eventually("the job is complete", || {
         let allocs = agent.api(&path);
         let complete = allocs[0]["ClientStatus"] == "complete";
         complete.then(|| allocs[0]["ID"].as_str().unwrap().to_owned())
@@ -27,8 +21,8 @@ fn output(agent: &Agent, namespace: &str) -> String {
 
 #[test]
 fn teams_have_their_own_jobs_and_see_no_others() {
-    let agent = Agent::with_access_control();
-    let spec = include_str!("../../examples/team.namespace.hcl");
+    let agent = Agent::with_acl("");
+    let spec = include_str!("../../../examples/team.namespace.hcl");
     std::fs::write(agent.path("team.hcl"), spec).unwrap();
     agent.ok(&["namespace", "apply", "team.hcl"]);
     agent.ok(&["namespace", "apply", "-description=other", "team-b"]);
@@ -48,7 +42,7 @@ fn teams_have_their_own_jobs_and_see_no_others() {
     }
     let all = agent.ok(&["job", "status", "-namespace=*"]);
     assert_eq!(all.matches("same").count(), 3, "{all}");
-    let unclear = error(&agent, &["job", "status", "-namespace=*", "same"]);
+    let unclear = agent.refused(&["job", "status", "-namespace=*", "same"]);
     assert!(unclear.contains("matched multiple jobs"), "{unclear}");
 
     std::fs::write(
@@ -95,7 +89,7 @@ fn teams_have_their_own_jobs_and_see_no_others() {
         let other = String::from_utf8(other.stdout).unwrap();
         assert!(!other.contains("team-b"), "{list}: {other}");
     }
-    let denied = error(&agent, &["namespace", "delete", &token, "team-a"]);
+    let denied = agent.refused(&["namespace", "delete", &token, "team-a"]);
     assert!(denied.contains("Permission denied"), "{denied}");
 
     agent.ok(&[
@@ -108,27 +102,24 @@ fn teams_have_their_own_jobs_and_see_no_others() {
     ]);
     agent.ok(&["namespace", "delete", "team-b"]);
     assert_eq!(output(&agent, "team-a").trim(), "team-a");
-    let gone = error(
-        &agent,
-        &["job", "run", "-detach", "-namespace=team-b", "job.hcl"],
-    );
+    let gone = agent.refused(&["job", "run", "-detach", "-namespace=team-b", "job.hcl"]);
     assert!(gone.contains("nonexistent namespace \"team-b\""), "{gone}");
 }
 
 #[test]
 fn a_volume_belongs_to_one_namespace() {
-    let agent = Agent::start("");
+    let agent = Agent::dev("");
     agent.ok(&["namespace", "apply", "team"]);
     let volume = "type = \"host\"\nname = \"data\"\nnamespace = \"team\"\n";
     std::fs::write(agent.path("volume.hcl"), volume).unwrap();
     agent.ok(&["volume", "create", "volume.hcl"]);
-    let refused = error(&agent, &["namespace", "delete", "team"]);
+    let refused = agent.refused(&["namespace", "delete", "team"]);
     assert!(refused.contains("has volumes"), "{refused}");
 
     let mount =
         "group \"g\" {\n    volume \"v\" {\n      type = \"host\"\n      source = \"data\"\n    }";
-    agent.submit(&JOB.replace("group \"g\" {", mount), &[]);
-    agent.eventually("the job of another namespace waits", |agent| {
+    agent.submit(&JOB.replace("group \"g\" {", mount));
+    eventually("the job of another namespace waits", || {
         let why = agent.run(&["why", "same"]).stdout;
         let why = String::from_utf8(why).unwrap();
         why.contains("belongs to another namespace").then_some(())

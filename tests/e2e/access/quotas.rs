@@ -1,6 +1,6 @@
 //! Tests quotas with the real program.
 
-use crate::agent::Agent;
+use crate::harness::{Agent, eventually};
 
 const JOB: &str = "job \"NAME\" {\n  group \"g\" {\n    task \"t\" {\n      driver = \"raw_exec\"\n      \
                    config {\n        command = \"/bin/sleep\"\n        args = [\"1000000\"]\n      }\n      \
@@ -8,8 +8,8 @@ const JOB: &str = "job \"NAME\" {\n  group \"g\" {\n    task \"t\" {\n      driv
 
 #[test]
 fn a_job_goes_on_when_its_quota_has_room() {
-    let agent = Agent::start("");
-    let spec = include_str!("../../examples/team.quota.hcl");
+    let agent = Agent::dev("");
+    let spec = include_str!("../../../examples/team.quota.hcl");
     std::fs::write(agent.path("quota.hcl"), spec).unwrap();
     agent.ok(&["quota", "apply", "quota.hcl"]);
     agent.ok(&["namespace", "apply", "-quota=team-a", "team-a"]);
@@ -19,7 +19,7 @@ fn a_job_goes_on_when_its_quota_has_room() {
     };
     let runs = |name: &str| {
         let path = format!("/v1/job/{name}/allocations?namespace=team-a");
-        agent.eventually("the job runs", |agent| {
+        eventually("the job runs", || {
             (agent.api(&path)[0]["ClientStatus"] == "running").then_some(())
         });
     };
@@ -27,7 +27,7 @@ fn a_job_goes_on_when_its_quota_has_room() {
     runs("one");
     run("two");
     let limit = "memory exhausted (600 needed > 512 limit)";
-    agent.eventually("the second job waits", |agent| {
+    eventually("the second job waits", || {
         let why = agent.ok(&["why", "-namespace=team-a", "two"]);
         // Long lines are wrapped.
         let words: Vec<&str> = why.split_whitespace().collect();

@@ -1,14 +1,14 @@
-//! Tests signing in with an identity from elsewhere.
+//! Tests single sign-on with OIDC and JWTs.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::json;
+use tumen_test_support::free_ports;
 
-use crate::agent::Agent;
-use crate::ports::free_ports;
-use crate::provider;
+use crate::harness::{Agent, User};
+use crate::mocks::oidc;
 
 const READER: &str = "namespace \"default\" {\n  policy = \"read\"\n}\n";
 
@@ -54,7 +54,7 @@ fn reads_jobs(agent: &Agent, token: &str) -> bool {
 /// A job proves to a cluster who it is; here to its own one.
 #[test]
 fn a_job_signs_in_with_its_identity() {
-    let agent = Agent::with_access_control();
+    let agent = Agent::with_acl("");
     let config = format!(
         "{{\"JWKSURL\": \"{}/.well-known/jwks.json\", \"SigningAlgs\": [\"EdDSA\"],\n\
          \"BoundAudiences\": [\"tumen\"], \"ClaimMappings\": {{\"nomad_job_id\": \"job\"}}}}",
@@ -70,7 +70,7 @@ fn a_job_signs_in_with_its_identity() {
              ttl = \"1h\"\n      }}\n    }}\n  }}\n}}\n"
         )
     };
-    agent.submit(&job("signs-in"), &[]);
+    agent.submit(&job("signs-in"));
     let jwt = agent.output("signs-in");
     let login = |jwt: &str| agent.run(&["login", "-method=jobs", "-t={{.SecretID}}", jwt]);
     let signed_in = login(jwt.trim());
@@ -78,7 +78,7 @@ fn a_job_signs_in_with_its_identity() {
     let token = String::from_utf8(signed_in.stdout).unwrap();
     assert!(reads_jobs(&agent, token.trim()));
 
-    agent.submit(&job("other"), &[]);
+    agent.submit(&job("other"));
     let refused = login(agent.output("other").trim());
     let error = String::from_utf8(refused.stderr).unwrap();
     assert!(
@@ -117,8 +117,8 @@ fn header(head: &str, name: &str) -> String {
 
 #[test]
 fn users_sign_in_at_a_provider() {
-    let agent = Agent::with_access_control();
-    let (url, authority) = provider::start(true);
+    let agent = Agent::with_acl("");
+    let (url, ca) = oidc::start(true);
     let [port] = free_ports();
     let callback = format!("127.0.0.1:{port}");
     let mut config = json!({
@@ -137,17 +137,16 @@ fn users_sign_in_at_a_provider() {
     let refused = agent.run(&["login", "-method=untrusted", &flag]);
     let error = String::from_utf8(refused.stderr).unwrap();
     assert!(error.contains("TLS failed"), "{error}");
-    config["DiscoveryCaPem"] = json!([authority]);
+    config["DiscoveryCaPem"] = json!([ca]);
     let config = config.to_string();
     set_up(&agent, "sso", "OIDC", &config, "ops in list.groups");
     let shown = agent.ok(&["acl", "auth-method", "info", "sso"]);
     assert!(shown.contains("OIDC Client Secret") && shown.contains("= redacted"));
 
     // The command waits for the browser.
-    let mut login = Command::new(env!("CARGO_BIN_EXE_tumen"))
-        .args(["login", "-method=sso", "-t={{.SecretID}}"])
+    let mut login = User::plain(&agent)
+        .command(&["login", "-method=sso", "-t={{.SecretID}}"])
         .arg(format!("-oidc-callback-addr={callback}"))
-        .env("NOMAD_ADDR", &agent.address)
         .env_remove("DISPLAY")
         .env_remove("WAYLAND_DISPLAY")
         .stdin(Stdio::null())
@@ -195,12 +194,7 @@ fn users_sign_in_at_a_provider() {
 
 #[test]
 fn guessing_tokens_is_slowed_down() {
-    let limits = "limits {\n  http_max_sign_in_failures = 5\n}\nacl {\n  enabled = true\n}\n";
-    let agent = Agent::spawn(limits);
-    agent.eventually("there is a leader", |agent| {
-        let leader = agent.run(&["operator", "api", "/v1/status/leader"]);
-        leader.status.success().then_some(())
-    });
+    let agent = Agent::before_bootstrap("limits {\n  http_max_sign_in_failures = 5\n}\n");
     let created = agent.ok(&["acl", "bootstrap", "-t={{.SecretID}}"]);
     let valid = format!("-token={}", created.trim());
     agent.ok(&["job", "status", &valid]);
@@ -221,12 +215,11 @@ fn guessing_tokens_is_slowed_down() {
 /// The settings of `docs/sign-in.md`.
 #[test]
 fn the_documented_settings_are_accepted() {
-    let page = include_str!("../../docs/sign-in.md");
+    let page = include_str!("../../../docs/sign-in.md");
     let blocks = page.split("\n```").skip(1).step_by(2);
     let script: String = blocks.filter(|block| block.contains("<<END")).collect();
-    let agent = Agent::with_access_control();
-    let token = agent.ok(&["acl", "token", "self", "-t={{.SecretID}}"]);
-    let out = agent.shell(&format!("export NOMAD_TOKEN={}\n{script}", token.trim()));
+    let agent = Agent::with_acl("");
+    let out = agent.shell(&script);
     for shown in ["= gitlab", "= sso", "ops in list.groups"] {
         assert!(out.contains(shown), "{out}");
     }

@@ -1,11 +1,13 @@
 //! The buttons of the pages, and the commands that they show.
 
 use serde_json::{Value, json};
+use tumen_test_support::require;
 
-use crate::ESCAPE;
-use crate::driver::Browser;
-use crate::secured_agent::Agent;
-use crate::user::{secret, signed_in};
+use super::ESCAPE;
+use super::driver::Browser;
+use super::user::signed_in;
+use crate::harness::http::encoded;
+use crate::harness::{Agent, eventually};
 
 const SERVICE: &str = r#"job "shop" {
   group "web" {
@@ -48,11 +50,6 @@ const PARAMETERIZED: &str = r#"job "-it's;<i>" {
 }
 "#;
 
-/// Runs a command in a shell, with the first token.
-fn run_command(agent: &Agent, command: &str) -> String {
-    agent.shell(&format!("export NOMAD_TOKEN={}; {command}", secret(agent)))
-}
-
 fn open(agent: &Agent, browser: &Browser, page: &str) {
     browser.go(&format!("{}/ui/{page}", agent.address));
 }
@@ -63,10 +60,9 @@ fn list(agent: &Agent, path: &str) -> Vec<Value> {
 
 #[test]
 fn a_job_is_restarted_promoted_and_drained() {
-    let Some((agent, browser)) = signed_in() else {
-        return;
-    };
-    agent.submit(SERVICE, &[]);
+    require!(Chromium);
+    let (agent, browser) = signed_in();
+    agent.submit(SERVICE);
     open(&agent, &browser, "jobs/shop");
     browser.shows("successful");
     browser.click("Restart…");
@@ -85,8 +81,8 @@ fn a_job_is_restarted_promoted_and_drained() {
         browser.eval("document.getElementById('done').checkVisibility()"),
         true
     );
-    agent.eventually("both instances have restarted", |agent| {
-        let allocs = list(agent, "/v1/job/shop/allocations");
+    eventually("both instances have restarted", || {
+        let allocs = list(&agent, "/v1/job/shop/allocations");
         allocs
             .iter()
             .all(|a| a["TaskStates"]["server"]["Restarts"] == 1)
@@ -95,7 +91,7 @@ fn a_job_is_restarted_promoted_and_drained() {
 
     // An open form stays what it is when other buttons appear before it.
     browser.click("Stop…");
-    agent.submit(&SERVICE.replace("600", "601"), &[]);
+    agent.submit(&SERVICE.replace("600", "601"));
     browser.shows("Revert…");
     assert_eq!(browser.command(), "tumen job stop shop");
     browser.keys(ESCAPE);
@@ -127,10 +123,9 @@ fn a_job_is_restarted_promoted_and_drained() {
 
 #[test]
 fn a_dispatch_form_and_its_command_do_the_same() {
-    let Some((agent, browser)) = signed_in() else {
-        return;
-    };
-    agent.submit(PARAMETERIZED, &[]);
+    require!(Chromium);
+    let (agent, browser) = signed_in();
+    agent.submit(PARAMETERIZED);
     open(&agent, &browser, "jobs");
     browser.click("-it's;<i>");
     browser.click("Dispatch…");
@@ -139,12 +134,12 @@ fn a_dispatch_form_and_its_command_do_the_same() {
     browser.check_state("dispatch", None);
     let command = browser.command();
     browser.confirm("Dispatch");
-    run_command(&agent, &command);
+    agent.shell(&command);
     let mut children = list(&agent, "/v1/jobs");
     children.retain(|job| job["ParentID"] == "-it's;<i>");
     assert_eq!(children.len(), 2);
     for child in children {
-        let id = tumen::http::dto::page::encoded(child["ID"].as_str().unwrap());
+        let id = encoded(child["ID"].as_str().unwrap());
         let child = agent.api(&format!("/v1/job/{id}"));
         assert_eq!(
             child["Meta"],
@@ -156,9 +151,8 @@ fn a_dispatch_form_and_its_command_do_the_same() {
 
 #[test]
 fn namespaces_volumes_and_tokens_are_created() {
-    let Some((agent, browser)) = signed_in() else {
-        return;
-    };
+    require!(Chromium);
+    let (agent, browser) = signed_in();
     let create_namespace = |description: &str| {
         open(&agent, &browser, "namespaces");
         browser.click("Create…");
@@ -175,7 +169,7 @@ fn namespaces_volumes_and_tokens_are_created() {
     browser.click("Create…");
     browser.fill("/Volume/Namespace", "team");
     browser.fill("/Volume/Name", "by-command");
-    run_command(&agent, &browser.command());
+    agent.shell(&browser.command());
     browser.shows("host_volumes");
     browser.fill("/Volume/Name", "by-page");
     browser.confirm("Create");
@@ -184,10 +178,7 @@ fn namespaces_volumes_and_tokens_are_created() {
         2
     );
 
-    run_command(
-        &agent,
-        "echo 'node { policy = \"read\" }' | tumen acl policy apply nodes -",
-    );
+    agent.shell("echo 'node { policy = \"read\" }' | tumen acl policy apply nodes -");
     open(&agent, &browser, "tokens");
     browser.click("Create…");
     browser.fill("/Name", "<ci>");

@@ -1,105 +1,64 @@
 //! Controls Chromium with the WebDriver protocol.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use base64::Engine;
 use serde_json::{Value, json};
+use tumen_test_support::free_ports;
 
-/// Timeout of all waits.
-pub const LIMIT: Duration = Duration::from_secs(90);
+use crate::harness::http::{Request, get};
+use crate::harness::process::release;
+use crate::harness::{Process, eventually, observe};
 
 /// Path of the browser on Debian.
 const CHROMIUM: &str = "/usr/bin/chromium";
 
-/// Sends a request on a new connection. Returns status and body.
-pub fn http(addr: SocketAddr, method: &str, path: &str, body: &str) -> (u16, String) {
-    let mut conn = TcpStream::connect_timeout(&addr, LIMIT).unwrap();
-    conn.set_read_timeout(Some(LIMIT)).unwrap();
-    let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\
-         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    conn.write_all(request.as_bytes()).unwrap();
-    let mut reader = BufReader::new(conn);
-    let mut line = String::new();
-    reader.read_line(&mut line).unwrap();
-    let status = line.split(' ').nth(1).unwrap().parse().unwrap();
-    let mut length = None;
-    loop {
-        line.clear();
-        reader.read_line(&mut line).unwrap();
-        match line.trim_end().split_once(':') {
-            None => break,
-            Some((name, value)) if name.eq_ignore_ascii_case("content-length") => {
-                length = value.trim().parse().ok();
-            }
-            Some(_) => {}
-        }
-    }
-    let mut body = Vec::new();
-    match length {
-        Some(length) => reader.take(length).read_to_end(&mut body).unwrap(),
-        None => reader.read_to_end(&mut body).unwrap(),
-    };
-    (status, String::from_utf8(body).unwrap())
-}
-
 /// A browser with one page.
 pub struct Browser {
-    process: Child,
+    _driver: Process,
     addr: SocketAddr,
     session: String,
+    dir: tempfile::TempDir,
 }
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        if !std::thread::panicking() {
-            self.send("DELETE", "", json!({}));
-        }
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
+        let session = format!("/session/{}", self.session);
+        Request::new(self.addr, "DELETE", &session).send("").ok();
+        release(&self.dir);
     }
 }
 
 impl Browser {
-    /// Starts a browser. Returns `None` if it is not installed; this fails in CI.
-    pub fn start() -> Option<Self> {
-        let started = Command::new("chromedriver")
-            .arg("--port=0")
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn();
-        let mut process = match started {
-            Ok(process) if Path::new(CHROMIUM).exists() => process,
-            _ => {
-                let ci = std::env::var("CI").is_ok_and(|ci| ci == "true");
-                assert!(!ci, "chromium and chromium-driver are not installed");
-                eprintln!("SKIPPED: chromium and chromium-driver are not installed");
-                return None;
-            }
-        };
-        let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
-        let port = lines
-            .find_map(|line| {
-                let line = line.unwrap();
-                let port = line.split("successfully on port ").nth(1)?;
-                port.trim_end_matches('.').parse::<u16>().ok()
-            })
-            .expect("the driver prints its port");
-        // Keeps reading, because the driver would block when the pipe is full.
-        std::thread::spawn(move || lines.for_each(drop));
+    pub fn start() -> Self {
+        let (dir, [port]) = (tempfile::tempdir().unwrap(), free_ports());
+        let mut driver = Command::new("chromedriver");
+        driver
+            .arg(format!("--port={port}"))
+            .env("TMPDIR", dir.path());
         let mut browser = Self {
-            process,
+            _driver: Process::with_log(&mut driver, dir.path().join("chromedriver.log")),
             addr: SocketAddr::from(([127, 0, 0, 1], port)),
             session: String::new(),
+            dir,
         };
+        let status = format!("http://{}/status", browser.addr);
+        eventually("the driver responds", || get(&status));
         browser.open();
-        Some(browser)
+        browser
+    }
+
+    /// The value in the response to a request that must succeed.
+    fn request(&self, method: &str, path: &str, body: &str) -> Value {
+        let request = Request::new(self.addr, method, path);
+        let response = request
+            .header("Content-Type", "application/json")
+            .send(body)
+            .unwrap();
+        assert_eq!(response.status, 200, "{path}: {}", response.body);
+        serde_json::from_str::<Value>(&response.body).unwrap()["value"].take()
     }
 
     fn open(&mut self) {
@@ -113,10 +72,8 @@ impl Browser {
             "goog:chromeOptions": options,
             "goog:loggingPrefs": { "browser": "ALL" },
         }}});
-        let (status, body) = http(self.addr, "POST", "/session", &wanted.to_string());
-        assert_eq!(status, 200, "{body}");
-        let response: Value = serde_json::from_str(&body).unwrap();
-        self.session = response["value"]["sessionId"].as_str().unwrap().to_string();
+        let session = self.request("POST", "/session", &wanted.to_string());
+        self.session = session["sessionId"].as_str().unwrap().to_string();
     }
 
     /// Sends a WebDriver command, and returns the value in the response.
@@ -126,10 +83,7 @@ impl Browser {
             "GET" => String::new(),
             _ => body.to_string(),
         };
-        let (status, body) = http(self.addr, method, &path, &body);
-        assert_eq!(status, 200, "{command}: {body}");
-        let mut response: Value = serde_json::from_str(&body).unwrap();
-        response["value"].take()
+        self.request(method, &path, &body)
     }
 
     /// Executes a command of the Chrome DevTools protocol.
@@ -154,14 +108,13 @@ impl Browser {
 
     /// Waits until a JavaScript expression is true.
     pub fn until(&self, expression: &str) {
-        let deadline = Instant::now() + LIMIT;
-        while self.eval(expression) != json!(true) {
-            if Instant::now() > deadline {
-                let page = self.eval("document.body.innerText");
-                panic!("timeout waiting for {expression}\n{page}");
+        eventually(expression, || {
+            if self.eval(expression) == true {
+                return Some(());
             }
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            observe(self.eval("document.body?.innerText").to_string());
+            None
+        });
     }
 
     /// Types into the focused element.

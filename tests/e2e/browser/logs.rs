@@ -1,9 +1,11 @@
 //! The logs of all instances of a job on one page.
 
 use serde_json::{Value, json};
+use tumen_test_support::require;
 
-use crate::driver::Browser;
-use crate::user::{secret, signed_in};
+use super::driver::Browser;
+use super::user::signed_in;
+use crate::harness::eventually;
 
 /// The instances write past times in turns, a line without a time, and then what is sent to them.
 const JOB: &str = r#"job "shop" {
@@ -42,11 +44,10 @@ fn orders(browser: &Browser) -> Value {
 
 #[test]
 fn logs_of_instances_are_interleaved_searched_and_followed() {
-    let Some((agent, browser)) = signed_in() else {
-        return;
-    };
+    require!(Chromium);
+    let (agent, browser) = signed_in();
     let start = jiff::Timestamp::now().as_second() - 7;
-    agent.submit(&JOB.replace("@START@", &start.to_string()), &[]);
+    agent.submit(&JOB.replace("@START@", &start.to_string()));
     let page = format!("{}/ui/logs/shop@default", agent.address);
     let count = |pattern: &str, count: usize| {
         let lines = "document.querySelector('.lines').innerText";
@@ -90,19 +91,17 @@ fn logs_of_instances_are_interleaved_searched_and_followed() {
     agent.ok(&["alloc", "signal", "-s=HUP", alloc["ID"].as_str().unwrap()]);
     browser.shows(r"≈\d\d:\d\d:\d\d\s+\w+ web\[\d\]\s+reloaded");
     browser.check_state("logs", Some("dark"));
-    agent.eventually("the job is deployed", |agent| {
+    eventually("the job is deployed", || {
         (agent.api("/v1/job/shop/deployment")["Status"] == "successful").then_some(())
     });
     agent.ok(&["job", "scale", "-detach", "shop", "3"]);
     count("accepted", 9);
     count(r"≈[\d:]+\s+\S+ \S+\s+reloaded", 1);
 
-    let reader = agent.shell(&format!(
-        r#"export NOMAD_TOKEN={}
-           echo 'namespace "default" {{ policy = "read" }}' | tumen acl policy apply reader - >/dev/null
-           tumen acl token create -policy=reader -t '{{{{.SecretID}}}}'"#,
-        secret(&agent)
-    ));
+    let reader = agent.shell(
+        r#"echo 'namespace "default" { policy = "read" }' | tumen acl policy apply reader - >/dev/null
+           tumen acl token create -policy=reader -t '{{.SecretID}}'"#,
+    );
     browser.sign_in(&agent, &reader);
     assert_eq!(browser.download("'/ui/jobs/shop'")[0], 200);
     assert_eq!(browser.download("'/ui/logs/shop'")[0], 403);

@@ -1,52 +1,42 @@
 //! Tests the pages in a real browser: colour schemes, narrow screens, live updates and keyboard
 //! shortcuts.
 //!
-//! Without Chromium and its driver the tests are skipped, but fail with `CI=true`. With
-//! `TUMEN_PICTURES=<folder>` they save screenshots there.
-
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    clippy::print_stderr,
-    reason = "a test that panics fails"
-)]
+//! With `TUMEN_PICTURES=<folder>` the tests save screenshots there.
 
 mod actions;
-mod agent;
 mod driver;
 mod logs;
 mod origins;
-#[path = "../common/ports.rs"]
-mod ports;
-#[path = "../common/provider.rs"]
-mod provider;
-#[path = "../files/agent.rs"]
-#[allow(dead_code, reason = "it is shared with other tests")]
-mod secured_agent;
-mod sign_in;
+mod sample;
+mod single_sign_on;
 mod user;
 mod work;
 
-use agent::{Agent, LONG};
-use driver::Browser;
 use serde_json::json;
+use tumen_test_support::require;
+
+use crate::harness::Agent;
+use driver::Browser;
+use sample::{LONG, alloc_of};
 
 const ENTER: &str = "\u{e007}";
 const ESCAPE: &str = "\u{e00c}";
 
-/// Starts a browser and an agent. `None` if there is no browser.
-fn start() -> Option<(Agent, Browser)> {
-    let browser = Browser::start()?;
-    Some((Agent::start(), browser))
+fn start() -> (Agent, Browser) {
+    (sample::agent(), Browser::start())
+}
+
+fn url(agent: &Agent, path: &str) -> String {
+    format!("{}{path}", agent.address)
 }
 
 /// Every kind of page: name of its screenshot, and path.
 fn pages(agent: &Agent) -> Vec<(&'static str, String)> {
-    let node = agent.get("/v1/nodes")[0]["ID"]
+    let node = agent.api("/v1/nodes")[0]["ID"]
         .as_str()
         .unwrap()
         .to_string();
-    let eval = agent.get("/v1/evaluations?filter=Status%20==%20%22blocked%22")[0]["ID"]
+    let eval = agent.api("/v1/evaluations?filter=Status%20==%20%22blocked%22")[0]["ID"]
         .as_str()
         .unwrap()
         .to_string();
@@ -58,9 +48,12 @@ fn pages(agent: &Agent) -> Vec<(&'static str, String)> {
         ("", "/ui/allocations".to_string()),
         (
             "allocation",
-            format!("/ui/allocations/{}", agent.alloc_of("web")),
+            format!("/ui/allocations/{}", alloc_of(agent, "web")),
         ),
-        ("", format!("/ui/allocations/{}", agent.alloc_of("crasher"))),
+        (
+            "",
+            format!("/ui/allocations/{}", alloc_of(agent, "crasher")),
+        ),
         ("", "/ui/evaluations".to_string()),
         ("", format!("/ui/evaluations/{eval}")),
         ("", "/ui/clients".to_string()),
@@ -75,8 +68,8 @@ fn pages(agent: &Agent) -> Vec<(&'static str, String)> {
         ("", "/ui/variables".to_string()),
         ("", "/ui/versions/web@default".to_string()),
         ("", "/ui/logs/web@default?q=1".to_string()),
-        ("", format!("/ui/files/{}", agent.alloc_of("web"))),
-        ("", format!("/ui/terminal/{}", agent.alloc_of("web"))),
+        ("", format!("/ui/files/{}", alloc_of(agent, "web"))),
+        ("", format!("/ui/terminal/{}", alloc_of(agent, "web"))),
         ("", "/ui/search?q=e".to_string()),
         ("", "/ui/nothing-here".to_string()),
     ]
@@ -89,16 +82,15 @@ fn wait_until_live(browser: &Browser) {
 
 #[test]
 fn pages_fit_both_themes_and_every_width() {
-    let Some((agent, browser)) = start() else {
-        return;
-    };
+    require!(Chromium);
+    let (agent, browser) = start();
     let mut backgrounds = Vec::new();
     for theme in ["light", "dark"] {
         browser.system_theme(theme);
         for (name, path) in pages(&agent) {
             for (width, height) in [(360, 740), (1200, 760)] {
                 browser.size(width, height);
-                browser.go(&agent.url(&path));
+                browser.go(&url(&agent, &path));
                 wait_until_live(&browser);
                 browser.check_looks(&format!("{path} in {theme}"));
                 if width == 1200 && theme == "light" {
@@ -119,27 +111,29 @@ fn pages_fit_both_themes_and_every_width() {
 
 #[test]
 fn pages_update_without_a_reload() {
-    let Some((mut agent, browser)) = start() else {
-        return;
-    };
-    browser.go(&agent.url("/ui/jobs"));
+    require!(Chromium);
+    let (mut agent, browser) = start();
+    browser.go(&url(&agent, "/ui/jobs"));
     wait_until_live(&browser);
     browser.eval("window.sameDocument = true");
     browser.until("!document.getElementById('job-newcomer')");
-    agent.run("newcomer", 1, 16, "sleep 600");
+    sample::run(&agent, "newcomer", 1, 16, "sleep 600");
     browser.until("/1 of 1/.test(document.getElementById('job-newcomer')?.innerText)");
     browser.until("window.sameDocument === true");
 
     // The focused element and expanded sections do not change.
-    browser.go(&agent.url("/ui/jobs/newcomer@default"));
+    browser.go(&url(&agent, "/ui/jobs/newcomer@default"));
     wait_until_live(&browser);
     browser.eval("document.querySelector('tbody th a').focus()");
     browser.eval("window.focused = document.activeElement");
-    agent.run("newcomer", 3, 16, "sleep 600");
+    sample::run(&agent, "newcomer", 3, 16, "sleep 600");
     browser.until("document.querySelectorAll('tr[id^=alloc-]').length === 3");
     browser.until("document.activeElement === window.focused && window.focused.isConnected");
 
-    browser.go(&agent.url(&format!("/ui/allocations/{}", agent.alloc_of("web"))));
+    browser.go(&url(
+        &agent,
+        &format!("/ui/allocations/{}", alloc_of(&agent, "web")),
+    ));
     let lines = "document.querySelector('[data-log]').textContent.split('\\n').length";
     let before = browser.eval(lines).as_u64().unwrap();
     browser.until(&format!("{lines} > {before} + 3"));
@@ -147,19 +141,18 @@ fn pages_update_without_a_reload() {
     // The agent is stopped and restarted.
     agent.stop();
     browser.until("/^stale since/.test(document.getElementById('live').textContent)");
-    agent.restart();
+    agent.boot();
     wait_until_live(&browser);
     browser.until("document.querySelector('h1').textContent === 'Not found'");
 }
 
 #[test]
 fn keyboard_shortcuts_reach_all_pages() {
-    let Some((agent, browser)) = start() else {
-        return;
-    };
+    require!(Chromium);
+    let (agent, browser) = start();
     let at = |path: &str| browser.until(&format!("location.pathname === '{path}'"));
-    let alloc = agent.alloc_of("web");
-    browser.go(&agent.url("/ui/"));
+    let alloc = alloc_of(&agent, "web");
+    browser.go(&url(&agent, "/ui/"));
     wait_until_live(&browser);
     browser.keys("/");
     browser.until("document.activeElement.id === 'search'");
@@ -175,7 +168,7 @@ fn keyboard_shortcuts_reach_all_pages() {
         browser.keys(&format!("g{key}"));
         at(path);
     }
-    browser.go(&agent.url("/ui/jobs"));
+    browser.go(&url(&agent, "/ui/jobs"));
     wait_until_live(&browser);
     browser.keys("jj");
     browser
@@ -199,7 +192,7 @@ fn keyboard_shortcuts_reach_all_pages() {
     browser.until("document.documentElement.dataset.theme === 'dark'");
     let dark = browser.eval(background);
     assert_ne!(light, dark);
-    browser.go(&agent.url("/ui/clients"));
+    browser.go(&url(&agent, "/ui/clients"));
     assert_eq!(browser.eval(background), dark);
     wait_until_live(&browser);
     browser.keys("tt");
@@ -218,12 +211,11 @@ const BACKGROUND_PAGE: &str = "
 /// Browsers limit the connections per host; background pages would use them up.
 #[test]
 fn background_pages_open_no_event_stream() {
-    let Some((agent, browser)) = start() else {
-        return;
-    };
+    require!(Chromium);
+    let (agent, browser) = start();
     let script = json!({ "source": BACKGROUND_PAGE });
     browser.devtools("Page.addScriptToEvaluateOnNewDocument", script);
-    browser.go(&agent.url("/ui/jobs"));
+    browser.go(&url(&agent, "/ui/jobs"));
     assert_eq!(browser.eval("window.streams"), json!(0));
     browser.eval("window.seen = true");
     browser.eval("document.dispatchEvent(new Event('visibilitychange'))");

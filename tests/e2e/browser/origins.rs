@@ -4,10 +4,11 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
 use serde_json::json;
+use tumen_test_support::require;
 
-use super::agent::Agent;
-use super::driver::http;
+use super::sample::alloc_of;
 use super::start;
+use crate::harness::Agent;
 
 /// Serves an empty page; returns the port.
 fn serve_page() -> u16 {
@@ -45,24 +46,28 @@ fn submission(agent: &Agent, id: &str) -> String {
     });
     format!(
         "fetch('http://{}/v1/jobs', {options}).then(() => window.submitted = true)",
-        agent.addr
+        agent.http
     )
 }
 
 #[test]
 fn a_page_of_another_origin_cannot_use_the_agent() {
-    let Some((agent, browser)) = start() else {
-        return;
-    };
+    require!(Chromium);
+    let (agent, browser) = start();
     let port = serve_page();
-    let status = |job: &str| http(agent.addr, "GET", &format!("/v1/job/{job}"), "").0;
+    let status = |job: &str| {
+        agent
+            .request("GET", &format!("/v1/job/{job}"), "")
+            .unwrap()
+            .status
+    };
     for (n, host) in ["127.0.0.1", "localhost"].iter().enumerate() {
         let id = format!("foreign-{n}");
         browser.go(&format!("http://{host}:{port}/"));
         browser.eval(&submission(&agent, &id));
         browser.until("window.submitted");
         assert_eq!(status(&id), 404, "a page of {host} submitted a job");
-        let alloc = agent.alloc_of("web");
+        let alloc = alloc_of(&agent, "web");
         browser.eval(&format!(
             "(() => {{
                 const command = encodeURIComponent('[\"/bin/true\"]');
@@ -71,12 +76,12 @@ fn a_page_of_another_origin_cannot_use_the_agent() {
                 socket.onopen = () => window.socket = 'open';
                 socket.onerror = () => window.socket = 'refused';
             }})()",
-            agent.addr
+            agent.http
         ));
         browser.until("window.socket !== undefined");
         assert_eq!(browser.eval("window.socket"), "refused");
     }
-    browser.go(&format!("http://{}/ui/", agent.addr));
+    browser.go(&format!("http://{}/ui/", agent.http));
     browser.eval(&submission(&agent, "own"));
     browser.until("window.submitted");
     assert_eq!(status("own"), 200);

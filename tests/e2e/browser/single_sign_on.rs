@@ -1,17 +1,18 @@
-//! Tests signing in with an account at an identity provider.
+//! Tests single sign-on with an account at an identity provider.
 
 use serde_json::json;
+use tumen_test_support::require;
 
 use super::driver::Browser;
-use super::{provider, secured_agent::Agent};
+use crate::harness::Agent;
+use crate::mocks::oidc;
 
 #[test]
 fn a_user_signs_in_at_a_provider() {
-    let Some(browser) = Browser::start() else {
-        return;
-    };
-    let agent = Agent::with_access_control();
-    let (provider, _) = provider::start(false);
+    require!(Chromium);
+    let browser = Browser::start();
+    let agent = Agent::with_acl("");
+    let (provider, _) = oidc::start(false);
     // The provider is at 127.0.0.1, which is another site for the browser.
     let address = agent.address.replace("127.0.0.1", "localhost");
     let config = json!({

@@ -2,23 +2,16 @@
 
 use serde_json::{Value, json};
 
-use crate::ENTER;
-use crate::driver::Browser;
-use crate::secured_agent::Agent;
+use super::ENTER;
+use super::driver::Browser;
+use crate::harness::Agent;
 
 /// An agent with access control, and a browser that is signed in with its first token.
-pub fn signed_in() -> Option<(Agent, Browser)> {
-    let (browser, agent) = (Browser::start()?, Agent::with_access_control());
+pub fn signed_in() -> (Agent, Browser) {
+    let (browser, agent) = (Browser::start(), Agent::with_acl(""));
     browser.size(1200, 760);
-    browser.sign_in(&agent, &secret(&agent));
-    Some((agent, browser))
-}
-
-pub fn secret(agent: &Agent) -> String {
-    agent
-        .ok(&["acl", "token", "self", "-t={{.SecretID}}"])
-        .trim()
-        .to_string()
+    browser.sign_in(&agent, agent.token());
+    (agent, browser)
 }
 
 /// The first visible element that matches `selector` and the JavaScript `condition` on `e`.

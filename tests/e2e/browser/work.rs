@@ -1,9 +1,10 @@
 //! A user who is signed in works with the pages alone.
 
 use serde_json::json;
+use tumen_test_support::require;
 
-use crate::ENTER;
-use crate::user::{secret, signed_in};
+use super::ENTER;
+use super::user::signed_in;
 
 const JOB: &str = r#"job "notes" {
   task "notes" {
@@ -29,9 +30,8 @@ const JOB: &str = r#"job "notes" {
 /// After signing in, the user only clicks and types, and learns everything from the pages.
 #[test]
 fn a_job_is_run_broken_understood_and_repaired() {
-    let Some((_agent, browser)) = signed_in() else {
-        return;
-    };
+    require!(Chromium);
+    let (_agent, browser) = signed_in();
     let edit = |from: &str, to: &str| {
         browser.click("Edit");
         browser.shows("Edit notes");
@@ -101,10 +101,9 @@ fn a_job_is_run_broken_understood_and_repaired() {
 
 #[test]
 fn terminal_and_files_need_their_rights() {
-    let Some((agent, browser)) = signed_in() else {
-        return;
-    };
-    agent.submit(JOB, &[]);
+    require!(Chromium);
+    let (agent, browser) = signed_in();
+    agent.submit(JOB);
     let alloc = agent.alloc("notes", "running");
     let open = |noun: &str| {
         browser.go(&format!(
@@ -142,10 +141,8 @@ fn terminal_and_files_need_their_rights() {
     );
     assert_eq!(browser.download("'/ui/v1/jobs'")[0], 404);
 
-    std::fs::write(agent.path("token"), secret(&agent)).unwrap();
     let reader = agent.shell(
-        "export NOMAD_TOKEN=$(cat token)
-         printf 'namespace \"default\" { policy = \"read\" }\\nnode { policy = \"read\" }' |
+        "printf 'namespace \"default\" { policy = \"read\" }\\nnode { policy = \"read\" }' |
            tumen acl policy apply reader - >/dev/null
          tumen acl token create -policy=reader -t '{{.SecretID}}'",
     );
@@ -160,9 +157,8 @@ fn terminal_and_files_need_their_rights() {
 
 #[test]
 fn values_and_secrets_are_hidden_until_asked_for() {
-    let Some((agent, browser)) = signed_in() else {
-        return;
-    };
+    require!(Chromium);
+    let (agent, browser) = signed_in();
     let contains = |text: &str| {
         browser.eval(&format!(
             "document.body.innerHTML.includes({})",
@@ -195,7 +191,7 @@ fn values_and_secrets_are_hidden_until_asked_for() {
     );
 
     let command = command.replace("<i>", "<b>");
-    agent.shell(&format!("export NOMAD_TOKEN={}; {command}", secret(&agent)));
+    agent.shell(&command);
     assert_eq!(
         agent.api("/v1/var/shop/db")["Items"],
         json!({"a/b": "<b>", "pin": "987654321"})

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use serde_json::Value;
 
-use crate::agent::Agent;
+use crate::harness::Agent;
 
 /// The secret of the first token in the recordings.
 const SECRET: &str = "2b778dd9-f5f1-6f29-b4b4-9a5fa948757a";
@@ -249,15 +249,15 @@ fn replay(replay: &mut Replay<'_>, text: &str, token: &str, end: &str) {
 
 #[test]
 fn recorded_requests_get_the_recorded_responses() {
-    let agent = crate::start("region = \"north\"\n");
+    let agent = Agent::before_bootstrap("region = \"north\"\n");
     let mut state = Replay {
         agent: &agent,
         ids: BTreeMap::new(),
         differences: Vec::new(),
     };
-    let recorded = include_str!("../fixtures/http/acl.http");
+    let recorded = include_str!("../../fixtures/http/acl.http");
     replay(&mut state, recorded, "", "");
-    let recorded = include_str!("../fixtures/http/namespaces-vars-services.http");
+    let recorded = include_str!("../../fixtures/http/namespaces-vars-services.http");
     let token = format!("X-Nomad-Token: {SECRET}");
     // The services need jobs.
     replay(&mut state, recorded, &token, "GET /v1/services");

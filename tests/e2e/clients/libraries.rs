@@ -2,8 +2,11 @@
 
 use std::process::Command;
 
-use crate::agent::Agent;
-use crate::{client, provider, start, token};
+use tumen_test_support::require;
+
+use super::client;
+use crate::harness::{Agent, TUMEN};
+use crate::mocks::oidc;
 
 const GOSSIP_KEY: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
 
@@ -18,34 +21,33 @@ fn check(program: &mut Command, agent: &Agent) {
 
 #[test]
 fn nomads_go_client_works() {
-    let Some(mut go) = client("go", &["go", "version"], "Go") else {
-        return;
-    };
+    require!(Go);
+    let mut go = client("go", "go");
     let logs = tempfile::tempdir().unwrap();
     let log_file = logs.path().join("agent.log");
-    let agent = start(&format!(
+    let agent = Agent::before_bootstrap(&format!(
         "region = \"north\"\nenable_debug = true\nlog_file = {log_file:?}\n\
          server {{\n  encrypt = \"{GOSSIP_KEY}\"\n}}\n"
     ));
-    let (provider, _) = provider::start(false);
-    check(go.args(["run", "."]).env("OIDC_PROVIDER", provider), &agent);
+    let (provider, _) = oidc::start(false);
+    check(
+        go.args(["run", "-buildvcs=false", "."])
+            .env("OIDC_PROVIDER", provider),
+        &agent,
+    );
 }
 
 #[test]
 fn python_nomad_works() {
-    let library = ["python3", "-c", "import nomad"];
-    let needs = "python-nomad (tests/clients/python/requirements.txt)";
-    let Some(mut python) = client("python", &library, needs) else {
-        return;
-    };
-    check(python.args(["-B", "main.py"]), &start(""));
+    require!(PythonNomad);
+    let mut python = client("python", "python3");
+    check(python.args(["-B", "main.py"]), &Agent::before_bootstrap(""));
 }
 
 #[test]
 fn nomad_client_rs_works() {
-    let Some(mut cargo) = client("rust", &["cargo", "--version"], "Cargo") else {
-        return;
-    };
+    require!(NomadClientRs);
+    let mut cargo = client("rust", "cargo");
     // These describe Tumen's package. With them, ring and all that uses it would be built again.
     for (name, _) in std::env::vars() {
         if name.starts_with("CARGO_PKG_")
@@ -55,10 +57,10 @@ fn nomad_client_rs_works() {
             cargo.env_remove(name);
         }
     }
-    let agent = Agent::with_access_control();
+    let agent = Agent::with_acl("");
     cargo
         .args(["run", "--locked", "--quiet"])
-        .env("NOMAD_TOKEN", token(&agent))
-        .env("TUMEN", env!("CARGO_BIN_EXE_tumen"));
+        .env("NOMAD_TOKEN", agent.token())
+        .env("TUMEN", TUMEN);
     check(&mut cargo, &agent);
 }

@@ -2,16 +2,16 @@
 
 use std::process::Command;
 
-use crate::support::*;
+use tumen_test_support::require;
+
+use crate::harness::{Agent, Role, eventually, example};
 
 /// The image has no HTTP client, but the Redis client tells what responds to it.
 #[test]
 fn a_container_reaches_the_api_through_its_socket_also_after_a_restart_of_the_agent() {
-    if !engine() {
-        return;
-    }
-    let mut agent = Agent::start();
-    agent.job(&example("redis.nomad.hcl"));
+    require!(Docker);
+    let mut agent = Agent::ready(Role::Both, "");
+    agent.deploy(&example("redis.nomad.hcl"));
     let container = format!("redis-{}", agent.running("cache"));
     let reaches_api = || {
         let client = [

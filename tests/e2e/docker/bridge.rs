@@ -4,15 +4,16 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-use crate::ports::free_ports;
-use crate::support::{Agent, docker, engine, eventually, example, inspect};
+use tumen_test_support::{free_ports, require};
+
+use super::with_client;
+use crate::harness::docker::{docker, inspect};
+use crate::harness::{Agent, Role, eventually, example};
 
 #[test]
 fn tasks_of_a_group_share_a_network() {
-    if !engine() {
-        return;
-    }
-    let mut agent = Agent::start();
+    require!(Docker);
+    let mut agent = Agent::ready(Role::Both, "");
     let job = example("bridge.nomad.hcl");
     agent.submit(&job.replace("  provider = ", "  address_mode = \"alloc\"\n  provider = "));
     let alloc = agent.running("counter");
@@ -46,10 +47,12 @@ fn tasks_of_a_group_share_a_network() {
     let bound = &network["HostConfig"]["PortBindings"]["6379/tcp"][0];
     let text = |key: &str| bound[key].as_str().unwrap();
     let published = format!("{}:{}", text("HostIp"), text("HostPort"));
-    let mut redis = TcpStream::connect(published).unwrap();
-    redis.write_all(b"PING\r\n").unwrap();
-    let mut answer = [0; 7];
-    redis.read_exact(&mut answer).unwrap();
+    let answer = eventually("the published port answers", || {
+        let mut redis = TcpStream::connect(&published).ok()?;
+        redis.write_all(b"PING\r\n").ok()?;
+        let mut answer = [0; 7];
+        redis.read_exact(&mut answer).ok().map(|()| answer)
+    });
     assert_eq!(&answer, b"+PONG\r\n");
 
     // Neither the agent's end nor that of a task ends the network.
@@ -72,14 +75,9 @@ fn tasks_of_a_group_share_a_network() {
 
 #[test]
 fn a_service_can_have_an_ipv6_address() {
-    if !engine() {
-        return;
-    }
+    require!(Docker);
     let prefix = format!("fd74:{:x}:", free_ports::<1>()[0]);
-    let agent = Agent::configured(
-        &format!("bridge_network_subnet_ipv6 = \"{prefix}:/80\""),
-        "",
-    );
+    let agent = with_client(&format!("bridge_network_subnet_ipv6 = \"{prefix}:/80\""));
     let job = example("bridge.nomad.hcl")
         .replace("image = ", "args = [\"--bind\", \"*\", \"::*\"]\nimage = ");
     agent.submit(&job.replace(
@@ -97,12 +95,10 @@ fn a_service_can_have_an_ipv6_address() {
 /// An engine that restarts stops all containers.
 #[test]
 fn a_network_that_has_ended_starts_again_with_a_task() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
+    require!(Docker);
+    let agent = Agent::ready(Role::Both, "");
     agent.submit(&example("bridge.nomad.hcl"));
-    let found = agent.alloc("counter", "both tasks run", |a| {
+    let found = agent.alloc_where("counter", "both tasks run", |a| {
         let runs = |task: &str| a["TaskStates"][task]["State"] == "running";
         runs("redis") && runs("count")
     });
@@ -121,10 +117,8 @@ fn a_network_that_has_ended_starts_again_with_a_task() {
 
 #[test]
 fn processes_join_the_network_of_a_container() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
+    require!(Docker, Root);
+    let agent = Agent::ready(Role::Both, "");
     let process = |driver: &str| {
         format!(
             r#"
@@ -160,10 +154,8 @@ fn processes_join_the_network_of_a_container() {
 /// Consul's names, as most public job files have them.
 #[test]
 fn tasks_find_services_by_name() {
-    if !engine() {
-        return;
-    }
-    let mut agent = Agent::start();
+    require!(Docker, Root);
+    let mut agent = Agent::ready(Role::Both, "");
     agent.submit(&example("bridge.nomad.hcl"));
     agent.running("counter");
     let service = eventually("the service is registered", || {
@@ -261,18 +253,16 @@ job "plain" {{
 /// Four services, with two instances of one of them, and HTTPS.
 #[test]
 fn the_shop_is_reached_from_outside() {
-    if !engine() {
-        return;
-    }
+    require!(Docker, Curl);
     let [https] = free_ports();
     let ingress = format!("ingress {{\n    https = {https}\n  }}");
-    let agent = Agent::configured(&ingress, "");
+    let agent = with_client(&ingress);
     agent.submit(&example("shop.nomad.hcl"));
     let request = |path: &str| {
         let host = format!("shop.localhost:{https}:127.0.0.1");
         let url = format!("https://shop.localhost:{https}{path}");
         let ran = Command::new("curl")
-            .args(["-sfk", "--resolve", &host, &url])
+            .args(["-sfk", "--noproxy", "*", "--resolve", &host, &url])
             .output();
         String::from_utf8(ran.unwrap().stdout).unwrap()
     };

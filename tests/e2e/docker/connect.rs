@@ -3,8 +3,12 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::networks::{WITHOUT_DOCKER, get, own_machine, sh};
-use crate::support::{Agent, docker, engine, eventually, example};
+use tumen_test_support::require;
+
+use super::networks::{WITHOUT_DOCKER, get, own_machine, sh};
+use super::with_client;
+use crate::harness::docker::docker;
+use crate::harness::{Agent, Role, eventually, example};
 
 const JOB: &str = r#"
 job "mesh" {
@@ -96,10 +100,8 @@ fn ping(container: &str) -> String {
 
 #[test]
 fn tasks_reach_a_service_through_proxies() {
-    if !engine() {
-        return;
-    }
-    let mut agent = Agent::start();
+    require!(Docker, Root, Nftables);
+    let mut agent = Agent::ready(Role::Both, "");
     agent.submit(JOB);
     let find = |group: &str| {
         let found = agent.api("/v1/job/mesh/allocations");
@@ -141,17 +143,22 @@ fn tasks_reach_a_service_through_proxies() {
     agent.end("mesh");
 }
 
+/// The text of a page, with one space between all words.
+fn text_of(html: &str) -> String {
+    let texts = html.split('<').filter_map(|part| part.split_once('>'));
+    let words = texts.flat_map(|(_, text)| text.split_whitespace());
+    words.collect::<Vec<_>>().join(" ")
+}
+
 #[test]
 fn a_transparent_proxy_needs_no_upstreams_and_is_the_only_way_in() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
+    require!(Docker, Root, Nftables);
+    let agent = Agent::ready(Role::Both, "");
     agent.submit(&example("transparent-proxy.nomad.hcl"));
     let [cache, visitor] = ["cache", "visitor"].map(|group| {
         let runs =
             |a: &serde_json::Value| a["TaskGroup"] == group && a["ClientStatus"] == "running";
-        agent.alloc("transparent", group, runs)["ID"]
+        agent.alloc_where("transparent", group, runs)["ID"]
             .as_str()
             .unwrap()
             .to_string()
@@ -168,8 +175,7 @@ fn a_transparent_proxy_needs_no_upstreams_and_is_the_only_way_in() {
     assert!(answer.contains("Connection refused"), "{answer}");
     for service in ["cache", "visitor"] {
         eventually("the page shows the pair", || {
-            agent
-                .page(&format!("/ui/services/{service}"))
+            text_of(&agent.get(&format!("/ui/services/{service}")))
                 .contains("Time to connect visitor cache ")
                 .then_some(())
         });
@@ -236,10 +242,9 @@ job "hosts" {
 
 #[test]
 fn a_gateway_routes_by_host_on_a_node_without_docker() {
-    if !own_machine() {
-        return;
-    }
-    let agent = Agent::configured(WITHOUT_DOCKER, "");
+    require!(Namespaces, Nftables, Busybox, Curl);
+    own_machine();
+    let agent = with_client(WITHOUT_DOCKER);
     agent.submit(GATEWAY);
     for (host, status) in [
         ("www.shop.example:9000", "200"),

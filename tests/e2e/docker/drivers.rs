@@ -2,9 +2,15 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use crate::support::*;
+use tumen_test_support::require;
+
+use super::with_client;
+use crate::harness::docker::docker;
+use crate::harness::http::get;
+use crate::harness::process::release;
+use crate::harness::{Agent, Process, Role, eventually, example};
 
 fn succeeds(program: &str, args: &[&str]) -> bool {
     let ran = Command::new(program)
@@ -15,30 +21,14 @@ fn succeeds(program: &str, args: &[&str]) -> bool {
     ran.is_ok_and(|status| status.success())
 }
 
-fn is_root() -> bool {
-    let is_root = rustix::process::geteuid().is_root();
-    if !is_root {
-        eprintln!("skipped: only root can isolate processes");
-    }
-    is_root
-}
-
 #[test]
 fn an_isolated_process_runs() {
-    if !engine() || !is_root() {
-        return;
-    }
-    let agent = Agent::start();
-    agent.job(&example("exec.nomad.hcl"));
+    require!(Root);
+    let agent = Agent::ready(Role::Both, "");
+    agent.deploy(&example("exec.nomad.hcl"));
     let alloc = agent.running("clock");
-    let seen = agent.ok(&[
-        "alloc",
-        "exec",
-        &alloc,
-        "sh",
-        "-c",
-        "id -un; test -s /local/now",
-    ]);
+    let script = "id -un; until test -s /local/now; do sleep 0.1; done";
+    let seen = agent.ok(&["alloc", "exec", &alloc, "sh", "-c", script]);
     assert_eq!(seen, "nobody\n");
     eventually("its file is there", || {
         let ran = agent.run(&["alloc", "fs", &alloc, "tick/local/now"]);
@@ -50,9 +40,7 @@ fn an_isolated_process_runs() {
 /// The exit code of a script is the status of its check.
 #[test]
 fn scripts_check_tasks() {
-    if !engine() {
-        return;
-    }
+    require!(Docker);
     let check = |name: &str, code: u32| {
         format!(
             "check {{\n name = \"{name}\"\n type = \"script\"\n command = \"/bin/sh\"\n \
@@ -61,7 +49,7 @@ fn scripts_check_tasks() {
         )
     };
     let checks = [("a", 0), ("b", 1), ("c", 2)].map(|(name, code)| check(name, code));
-    let agent = Agent::start();
+    let agent = Agent::ready(Role::Both, "");
     agent.submit(&format!(
         "job \"checked\" {{\n group \"g\" {{\n service {{\n name = \"checked\"\n \
          provider = \"nomad\"\n {} }}\n task \"t\" {{\n driver = \"docker\"\n config {{\n \
@@ -95,13 +83,7 @@ fn scripts_check_tasks() {
 
 #[test]
 fn a_java_class_runs() {
-    if !engine() || !is_root() {
-        return;
-    }
-    if !succeeds("javac", &["-version"]) {
-        eprintln!("skipped: there is no Java compiler");
-        return;
-    }
+    require!(Root, Java);
     let classes = tempfile::tempdir().unwrap();
     std::fs::set_permissions(classes.path(), PermissionsExt::from_mode(0o755)).unwrap();
     let source = classes.path().join("Hello.java");
@@ -111,41 +93,33 @@ fn a_java_class_runs() {
     assert!(succeeds("javac", &[source.to_str().unwrap()]));
     let path = classes.path().display();
     let volume = format!("host_volume \"classes\" {{\n    path = \"{path}\"\n  }}");
-    let agent = Agent::configured(&volume, "");
+    let agent = with_client(&volume);
     agent.submit(&example("java.nomad.hcl"));
-    let alloc = agent.alloc("hello", "it has ended", |a| a["ClientStatus"] == "complete");
+    let alloc = agent.alloc("hello", "complete");
     let log = agent.ok(&["alloc", "logs", alloc["ID"].as_str().unwrap()]);
     assert_eq!(log, "hello, world from nobody\n");
 }
 
 /// A podman service with its own images and socket, which ends when it is dropped.
 struct Podman {
+    _service: Process,
     dir: tempfile::TempDir,
-    service: Child,
 }
 
 impl Podman {
-    /// `None`: podman is not installed.
-    fn start() -> Option<Self> {
-        if !succeeds("podman", &["--version"]) {
-            eprintln!("skipped: podman is not installed");
-            return None;
-        }
+    fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
         // Podman's own defaults exceed the limits of some machines.
         let config =
             "[containers]\ndefault_ulimits = [\"nofile=1024:1024\", \"nproc=1024:1024\"]\n";
         std::fs::write(dir.path().join("containers.conf"), config).unwrap();
         let socket = format!("unix://{}", dir.path().join("podman.sock").display());
-        let service = Self::command(dir.path())
-            .args(["system", "service", "--time=0", &socket])
-            .spawn();
-        let podman = Self {
-            service: service.unwrap(),
-            dir,
-        };
+        let mut command = Self::command(dir.path());
+        command.args(["system", "service", "--time=0", &socket]);
+        let _service = Process::with_log(&mut command, dir.path().join("podman.log"));
+        let podman = Self { _service, dir };
         eventually("podman listens", || podman.socket().exists().then_some(()));
-        Some(podman)
+        podman
     }
 
     fn command(dir: &Path) -> Command {
@@ -182,25 +156,20 @@ impl Drop for Podman {
             .args(["rm", "-af"])
             .status()
             .ok();
-        self.service.kill().ok();
-        self.service.wait().ok();
+        release(&self.dir);
     }
 }
 
 #[test]
 fn a_container_of_podman_runs() {
-    if !engine() {
-        return;
-    }
-    let Some(podman) = Podman::start() else {
-        return;
-    };
+    require!(Root, Podman, Docker);
+    let podman = Podman::start();
     podman.load("local/busybox:1", "docker.io/library/busybox:1");
     let socket = podman.socket().display().to_string();
     let plugin = format!(
-        "}}\n}}\nplugin \"nomad-driver-podman\" {{\n  config {{\n    socket_path = \"unix://{socket}\""
+        "plugin \"nomad-driver-podman\" {{\n  config {{\n    socket_path = \"unix://{socket}\"\n  }}\n}}"
     );
-    let agent = Agent::with_plugin(&plugin);
+    let agent = Agent::ready(Role::Both, &plugin);
     let job = example("podman.nomad.hcl");
     serves_files(&agent, &job);
     let bridged = job
@@ -210,7 +179,7 @@ fn a_container_of_podman_runs() {
 }
 
 fn serves_files(agent: &Agent, job: &str) {
-    agent.job(job);
+    agent.deploy(job);
     let alloc = agent.running("files");
     let seen = agent.ok(&[
         "alloc",
@@ -227,6 +196,6 @@ fn serves_files(agent: &Agent, job: &str) {
         service[0]["Address"].as_str().unwrap(),
         service[0]["Port"]
     );
-    assert!(succeeds("curl", &["-sf", &format!("http://{address}/x")]));
+    eventually("it serves the file", || get(&format!("http://{address}/x")));
     agent.end("files");
 }

@@ -1,22 +1,23 @@
 //! Runs the commands of `docs/first-job.md`.
 
-use crate::support::*;
+use tumen_test_support::require;
+
+use crate::harness::{Agent, Role, commands_of, eventually};
 
 #[test]
 fn the_first_job_has_a_secret_data_and_a_backup() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
-    let page = include_str!("../../docs/first-job.md");
+    require!(Docker);
+    let agent = Agent::ready(Role::Both, "");
+    let page = include_str!("../../../docs/first-job.md");
     let commands = commands_of(page);
     let [start, prepare, run, back_up, change] = commands[..] else {
         panic!("{commands:?}");
     };
     assert_eq!(start.trim(), "tumen agent -dev");
-    agent.shell(prepare, &[]);
-    assert!(agent.shell(run, &[]).ends_with("OK\n"));
-    agent.shell(back_up, &[]);
+    agent.link_examples();
+    agent.shell(prepare);
+    assert!(agent.shell(run).ends_with("OK\n"));
+    agent.shell(back_up);
 
     let volumes = agent.api("/v1/volumes?type=host");
     let mut volumes = volumes.as_array().unwrap().iter();
@@ -29,7 +30,7 @@ fn the_first_job_has_a_secret_data_and_a_backup() {
         content.windows(text.len()).any(|w| w == text).then_some(())
     });
 
-    agent.shell(change, &[]);
+    agent.shell(change);
     let read = [
         "alloc",
         "exec",

@@ -1,8 +1,12 @@
 //! Tests jobs with real containers.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use crate::support::*;
+use tumen_test_support::require;
+
+use super::with_client;
+use crate::harness::docker::{docker, inspect};
+use crate::harness::{Agent, Process, Role, eventually, example};
 
 /// A job with one busybox task.
 fn busybox(name: &str, script: &str, more: &str) -> String {
@@ -16,14 +20,12 @@ fn busybox(name: &str, script: &str, more: &str) -> String {
 
 #[test]
 fn a_host_volume_is_mounted() {
-    if !engine() {
-        return;
-    }
+    require!(Docker);
     let data = tempfile::tempdir().unwrap();
     let path = data.path().display();
     let volume = format!("host_volume \"redis\" {{\n    path = \"{path}\"\n  }}");
-    let agent = Agent::configured(&volume, "");
-    agent.job(&example("volume.nomad.hcl"));
+    let agent = with_client(&volume);
+    agent.deploy(&example("volume.nomad.hcl"));
     let alloc = agent.running("store");
     let mounts = inspect(&format!("redis-{alloc}"))["Mounts"].take();
     let mount = mounts
@@ -41,15 +43,13 @@ fn a_host_volume_is_mounted() {
 /// The catalog has the health of each service, and `why` shows the check that fails.
 #[test]
 fn a_job_written_for_consul_runs_without_it() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
+    require!(Docker);
+    let agent = Agent::ready(Role::Both, "");
     let broken = "service {\n      name = \"web\"\n      port = \"db\"\n      check {\n        \
                   type      = \"http\"\n        path      = \"/\"\n        interval  = \"1s\"\n        \
                   timeout   = \"1s\"\n        on_update = \"ignore\"\n      }\n    }\n\n    \
                   task \"redis\"";
-    agent.job(&example("consul.nomad.hcl").replace("task \"redis\"", broken));
+    agent.deploy(&example("consul.nomad.hcl").replace("task \"redis\"", broken));
     let health = |service: &str| agent.api(&format!("/v1/service/{service}"))[0]["Health"].clone();
     eventually("the health is known", || {
         (health("sessions") == "passing" && health("web") == "critical").then_some(())
@@ -70,14 +70,9 @@ fn a_job_written_for_consul_runs_without_it() {
 /// The engine's own bridge is a second address of this machine.
 #[test]
 fn a_port_is_published_on_the_address_of_its_host_network() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::configured(
-        "host_network \"public\" {\n    interface = \"docker0\"\n  }",
-        "",
-    );
-    agent.job(&example("host-network.nomad.hcl"));
+    require!(Docker);
+    let agent = with_client("host_network \"public\" {\n    interface = \"docker0\"\n  }");
+    agent.deploy(&example("host-network.nomad.hcl"));
     let alloc = agent.running("public-cache");
     let seen = inspect(&format!("redis-{alloc}"));
     let interfaces = if_addrs::get_if_addrs().unwrap();
@@ -94,11 +89,9 @@ fn a_port_is_published_on_the_address_of_its_host_network() {
 
 #[test]
 fn a_system_job_runs_on_the_node() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
-    agent.job(&example("system.nomad.hcl"));
+    require!(Docker);
+    let agent = Agent::ready(Role::Both, "");
+    agent.deploy(&example("system.nomad.hcl"));
     let alloc = agent.running("node-load");
     eventually("it has written its log", || {
         let logs = agent.ok(&["alloc", "logs", &alloc]);
@@ -114,10 +107,8 @@ fn a_system_job_runs_on_the_node() {
 
 #[test]
 fn templates_follow_a_variable() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
+    require!(Docker);
+    let agent = Agent::ready(Role::Both, "");
     let put = |password: &str, motd: &str| {
         let items = [format!("password={password}"), format!("motd={motd}")];
         let path = "nomad/jobs/session";
@@ -162,11 +153,9 @@ fn templates_follow_a_variable() {
 
 #[test]
 fn a_job_in_the_old_syntax_runs() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
-    agent.job(&example("redis-classic.nomad.hcl"));
+    require!(Docker);
+    let agent = Agent::ready(Role::Both, "");
+    agent.deploy(&example("redis-classic.nomad.hcl"));
     let alloc = agent.running("example");
     let seen = inspect(&format!("redis-{alloc}"));
     let (config, host) = (&seen["Config"], &seen["HostConfig"]);
@@ -227,13 +216,11 @@ fn a_job_in_the_old_syntax_runs() {
 
 #[test]
 fn logs_files_and_exec_work_for_a_running_task() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
+    require!(Docker);
+    let agent = Agent::ready(Role::Both, "");
     let script = "for i in 1 2 3 4 5; do echo line $i; done; echo wrong >&2; \
                   while [ ! -e /local/go ]; do sleep 0.05; done; echo gone; sleep 1000";
-    agent.job(&busybox("talk", script, ""));
+    agent.deploy(&busybox("talk", script, ""));
     let alloc = agent.running("talk");
     let lines = |args: &[&str]| agent.ok(&[&["alloc", "logs"], args].concat());
     eventually("its output is in the log", || {
@@ -247,15 +234,10 @@ fn logs_files_and_exec_work_for_a_running_task() {
         "line 1\nline 2\nline 3\nline 4\nline 5\n"
     );
 
-    let follow = agent
-        .command(&["alloc", "logs", "-f", &alloc])
-        .stdout(Stdio::piped())
-        .spawn();
-    let mut follow = follow.unwrap();
+    let mut follow = Process::piped(&mut agent.command(&["alloc", "logs", "-f", &alloc]));
     agent.ok(&["alloc", "exec", &alloc, "touch", "/local/go"]);
-    assert_eq!(line_with(&mut follow, "gone"), "gone");
-    follow.kill().unwrap();
-    follow.wait().unwrap();
+    assert_eq!(follow.line_with("gone"), "gone");
+    drop(follow);
 
     let listed = agent.ok(&["alloc", "fs", &alloc, "alloc/logs"]);
     assert!(
@@ -290,14 +272,12 @@ fn logs_files_and_exec_work_for_a_running_task() {
 
 #[test]
 fn a_failed_task_is_restarted_and_then_rescheduled() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
+    require!(Docker);
+    let agent = Agent::ready(Role::Both, "");
     let policies = "restart {\n      attempts = 1\n      delay    = \"5s\"\n      interval = \"10m\"\n      \
                     mode     = \"fail\"\n    }\n    reschedule {\n      delay          = \"5s\"\n      \
                     delay_function = \"constant\"\n      unlimited      = true\n    }";
-    agent.job(&busybox("fragile", "sleep 1000", policies));
+    agent.deploy(&busybox("fragile", "sleep 1000", policies));
     let first = agent.running("fragile");
     let name = format!("t-{first}");
     docker(&["kill", &name]);
@@ -311,18 +291,18 @@ fn a_failed_task_is_restarted_and_then_rescheduled() {
             .map(|e| e["Type"].as_str().unwrap().to_string())
             .collect()
     };
-    let pending = agent.alloc("fragile", "it is pending before the restart", |a| {
+    let pending = agent.alloc_where("fragile", "it is pending before the restart", |a| {
         a["ID"] == *first && a["ClientStatus"] == "pending"
     });
     assert!(kinds(&pending).ends_with(&["Terminated".into(), "Restarting".into()]));
-    let again = agent.alloc("fragile", "it is restarted in place", |a| {
+    let again = agent.alloc_where("fragile", "it is restarted in place", |a| {
         a["ID"] == *first && a["ClientStatus"] == "running"
     });
     assert_eq!(again["TaskStates"]["t"]["Restarts"], 1);
     assert!(kinds(&again).ends_with(&["Started".into()]));
     // The second failure exceeds the restart limit.
     docker(&["kill", &name]);
-    let next = agent.alloc("fragile", "a replacement runs", |a| {
+    let next = agent.alloc_where("fragile", "a replacement runs", |a| {
         a["ID"] != *first && a["ClientStatus"] == "running"
     });
     let old = agent.api(&format!("/v1/allocation/{first}"));

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::support::{docker, inspect};
+use crate::harness::docker::{docker, inspect};
 
 /// The options of ssh in a container, which has its own files.
 const SSH: [&str; 6] = [

@@ -3,8 +3,10 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use crate::machine::{Keys, Machine};
-use crate::support::{engine, eventually};
+use tumen_test_support::require;
+
+use super::machine::{Keys, Machine};
+use crate::harness::{TUMEN, eventually};
 
 /// A word in a job, by which it is found in packets.
 const MARK: &str = "mark-in-the-job-of-this-test";
@@ -25,13 +27,11 @@ job "marked" {
 "#;
 #[test]
 fn machines_join_over_ssh_and_no_packet_is_plain() {
-    if !engine() {
-        return;
-    }
+    require!(Docker, Ssh);
     let keys = Keys::new();
     let names = ["machine-first", "machine-second", "machine-third"];
     let [first, second, third] = names.map(|name| Machine::start(name, &keys));
-    first.copy(env!("CARGO_BIN_EXE_tumen"), "/usr/local/bin/tumen");
+    first.copy(TUMEN, "/usr/local/bin/tumen");
     first.start_program("tcpdump -i any -p -U -Z root -w /run/packets portrange 4646-4648");
     eventually("packets are recorded", || {
         first

@@ -6,24 +6,18 @@ use std::path::Path;
 use std::process::Command;
 
 use nix::sched::{CloneFlags, unshare};
+use tumen_test_support::require;
 
-use crate::support::{Agent, docker, engine, eventually};
+use super::with_client;
+use crate::harness::docker::docker;
+use crate::harness::{Agent, eventually};
 
 pub const WITHOUT_DOCKER: &str = r#"options = { "driver.allowlist" = "exec,raw_exec" }"#;
 
-/// Moves this thread and all that it starts to a new machine. Returns whether that is possible.
-pub fn own_machine() -> bool {
-    let is_ready = engine()
-        && unshare(CloneFlags::CLONE_NEWNET).is_ok()
-        && sh("ip link set lo up && nft list ruleset && busybox true && ls /usr/lib/cni").is_some();
-    if !is_ready {
-        assert!(
-            std::env::var_os("CI").is_none(),
-            "CI needs networks of its own"
-        );
-        eprintln!("skipped: it needs root, nftables, busybox and the CNI plugins");
-    }
-    is_ready
+/// Moves this thread and all that it starts to a new machine.
+pub fn own_machine() {
+    unshare(CloneFlags::CLONE_NEWNET).unwrap();
+    sh("ip link set lo up").unwrap();
 }
 
 /// The output of a script, if it succeeds.
@@ -89,11 +83,10 @@ fn inside(agent: &Agent, alloc: &str, script: &str) -> bool {
 
 #[test]
 fn a_bridge_without_docker_survives_the_agent_the_firewall_and_a_reboot() {
-    if !own_machine() {
-        return;
-    }
+    require!(Namespaces, Nftables, Busybox, Curl);
+    own_machine();
     let client = format!("{WITHOUT_DOCKER}\nbridge_network_subnet_ipv6 = \"fd74::/80\"");
-    let mut agent = Agent::configured(&client, "");
+    let mut agent = with_client(&client);
     agent.submit(&job(r#"mode = "bridge""#, "exec"));
     let alloc = agent.running("web");
     let answers = |when| eventually(when, || sh(&get("127.0.0.1:9000")));
@@ -138,16 +131,15 @@ fn a_bridge_without_docker_survives_the_agent_the_firewall_and_a_reboot() {
 
 #[test]
 fn other_machines_reach_only_published_ports() {
-    if !own_machine() {
-        return;
-    }
+    require!(Namespaces, Nftables, Busybox, Curl);
+    own_machine();
     let node = rustix::thread::gettid().as_raw_nonzero();
     sh("ip address add 192.0.2.1 dev lo").unwrap();
-    let agent = Agent::configured(&format!("{WITHOUT_DOCKER}\nhost_ip = \"192.0.2.1\""), "");
+    let agent = with_client(&format!("{WITHOUT_DOCKER}\nhost_ip = \"192.0.2.1\""));
     agent.submit(&job(r#"mode = "bridge""#, "raw_exec"));
     let alloc = agent.running("web");
     let neighbour = std::thread::spawn(move || {
-        assert!(own_machine());
+        own_machine();
         sh(&format!(
             "ip link add lan type veth peer name lan netns {node}
              nsenter -t {node} -n sh -c 'ip address add 192.0.2.1/24 dev lan; ip link set lan up'
@@ -167,9 +159,8 @@ fn other_machines_reach_only_published_ports() {
 
 #[test]
 fn cni_plugins_connect_processes_and_containers() {
-    if !own_machine() {
-        return;
-    }
+    require!(Namespaces, Nftables, Busybox, Curl, CniPlugins, Docker);
+    own_machine();
     let dir = tempfile::tempdir().unwrap();
     let config = serde_json::json!({ "cniVersion": "1.0.0", "name": "lab", "plugins": [
         { "type": "bridge", "bridge": "lab", "isDefaultGateway": true,
@@ -178,7 +169,7 @@ fn cni_plugins_connect_processes_and_containers() {
         { "type": "portmap", "capabilities": { "portMappings": true } },
     ]});
     std::fs::write(dir.path().join("lab.conflist"), config.to_string()).unwrap();
-    let mut agent = Agent::configured(&format!("cni_config_dir = {:?}", dir.path()), "");
+    let mut agent = with_client(&format!("cni_config_dir = {:?}", dir.path()));
 
     agent.submit(&job(r#"mode = "cni/other""#, "exec"));
     eventually("the missing network is named", || {

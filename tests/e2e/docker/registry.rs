@@ -3,30 +3,25 @@
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::thread;
 
 use serde_json::Value;
+use tumen_test_support::{free_ports, require};
 
-use crate::ports::free_ports;
-use crate::support::*;
+use super::with_docker;
+use crate::harness::docker::docker;
+use crate::harness::{Agent, Process, Role, eventually};
 
 /// Debian's `docker-registry` on a free port, with the user `tester` and the password `secret`.
 struct Registry {
-    process: Child,
+    _process: Process,
     port: u16,
     _dir: tempfile::TempDir,
 }
 
 impl Registry {
-    /// `None` if the program is not installed; this fails in CI.
-    fn start() -> Option<Self> {
-        let found = Command::new("docker-registry").arg("--version").output();
-        if found.is_err() {
-            assert!(std::env::var_os("CI").is_none(), "CI needs docker-registry");
-            eprintln!("skipped: docker-registry is not installed");
-            return None;
-        }
+    fn start() -> Self {
         let (dir, [port]) = (tempfile::tempdir().unwrap(), free_ports());
         let users = "tester:$2y$05$yQ9E0sNZfRXoFt1oVPEzNe4uzCWD4Kv5M61Hp46ftysI7Qfw4OaXK\n";
         std::fs::write(dir.path().join("users"), users).unwrap();
@@ -37,21 +32,17 @@ impl Registry {
         );
         let file = dir.path().join("config.yml");
         std::fs::write(&file, config).unwrap();
-        let process = Command::new("docker-registry")
-            .arg("serve")
-            .arg(&file)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
+        let mut command = Command::new("docker-registry");
+        command.arg("serve").arg(&file);
         let registry = Self {
-            process: process.unwrap(),
+            _process: Process::with_log(&mut command, dir.path().join("registry.log")),
             port,
             _dir: dir,
         };
         eventually("the registry listens", || {
             std::net::TcpStream::connect(("127.0.0.1", port)).ok()
         });
-        Some(registry)
+        registry
     }
 
     fn image(&self, tag: &str) -> String {
@@ -83,13 +74,6 @@ impl Registry {
     }
 }
 
-impl Drop for Registry {
-    fn drop(&mut self) {
-        self.process.kill().ok();
-        self.process.wait().ok();
-    }
-}
-
 fn job(image: &str, auth: &str) -> String {
     format!(
         "job \"pull\" {{\n  group \"g\" {{\n    restart {{\n      attempts = 0\n      mode     = \"fail\"\n    }}\n    \
@@ -114,23 +98,19 @@ fn events(alloc: &Value) -> String {
 /// The task events after a failed pull of `image`.
 fn failure(agent: &Agent, image: &str) -> String {
     agent.submit(&job(image, ""));
-    let failed = agent.alloc("pull", "it fails", |a| a["ClientStatus"] == "failed");
+    let failed = agent.alloc("pull", "failed");
     agent.ok(&["job", "stop", "-purge", "pull"]);
     events(&failed)
 }
 
 #[test]
 fn images_are_pulled_with_credentials_of_the_job_or_docker() {
-    if !engine() {
-        return;
-    }
-    let Some(registry) = Registry::start() else {
-        return;
-    };
+    require!(Docker, DockerRegistry);
+    let registry = Registry::start();
     let home = tempfile::tempdir().unwrap();
     registry.login(home.path());
     registry.push(home.path());
-    let agent = Agent::start();
+    let agent = Agent::ready(Role::Both, "");
     let image = registry.image("1");
     let refused = failure(&agent, &image);
     assert!(refused.contains("Failed to pull"), "{refused}");
@@ -139,7 +119,7 @@ fn images_are_pulled_with_credentials_of_the_job_or_docker() {
     let auth =
         "auth {\n          username = \"tester\"\n          password = \"secret\"\n        }";
     agent.submit(&job(&image, auth));
-    let alloc = agent.alloc("pull", "it runs", |a| a["ClientStatus"] == "running");
+    let alloc = agent.alloc("pull", "running");
     assert!(
         events(&alloc).contains("Downloading image"),
         "{}",
@@ -154,13 +134,13 @@ fn images_are_pulled_with_credentials_of_the_job_or_docker() {
 
     // The agent's configuration names Docker's configuration file.
     let file = home.path().join("config.json");
-    let agent = Agent::with_plugin(&format!("auth {{ config = \"{}\" }}", file.display()));
+    let agent = with_docker(&format!("auth {{ config = \"{}\" }}", file.display()));
     agent.submit(&job(&image, ""));
     agent.running("pull");
     let missing = registry.image("nope");
     let text = job(&missing, "").replace("\"pull\"", "\"other\"");
     agent.submit(&text);
-    let failed = agent.alloc("other", "it fails", |a| a["ClientStatus"] == "failed");
+    let failed = agent.alloc("other", "failed");
     assert!(
         events(&failed).contains("manifest unknown"),
         "{}",
@@ -199,9 +179,7 @@ fn fake(response: Option<&'static str>) -> u16 {
 
 #[test]
 fn rate_limits_are_reported() {
-    if !engine() {
-        return;
-    }
+    require!(Docker);
     let body = r#"{"errors":[{"code":"TOOMANYREQUESTS","message":"You have reached your pull rate limit."}]}"#;
     let response = format!(
         "HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\
@@ -209,25 +187,23 @@ fn rate_limits_are_reported() {
         body.len()
     );
     let port = fake(Some(response.leak()));
-    let agent = Agent::start();
+    let agent = Agent::ready(Role::Both, "");
     let events = failure(&agent, &format!("127.0.0.1:{port}/busy:1"));
     assert!(events.contains("rate limit"), "{events}");
 }
 
 #[test]
 fn a_task_is_stopped_during_the_pull() {
-    if !engine() {
-        return;
-    }
+    require!(Docker);
     let port = fake(None);
-    let agent = Agent::start();
+    let agent = Agent::ready(Role::Both, "");
     agent.submit(&job(&format!("127.0.0.1:{port}/never:1"), ""));
-    agent.alloc("pull", "it pulls", |a| {
+    agent.alloc_where("pull", "it pulls", |a| {
         events(a).contains("Downloading image")
     });
     // The deployment is cancelled, so waiting for it would return an error.
     agent.ok(&["job", "stop", "-detach", "pull"]);
-    let ended = agent.alloc("pull", "it ends", |a| a["ClientStatus"] == "complete");
+    let ended = agent.alloc("pull", "complete");
     assert!(
         !events(&ended).contains("Driver Failure"),
         "{}",

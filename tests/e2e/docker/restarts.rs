@@ -1,9 +1,12 @@
 //! Tests restarted and killed agents: their containers keep running.
 
 use serde_json::Value;
+use tumen_test_support::require;
 
-use crate::engine::Engine;
-use crate::support::*;
+use super::engine::Engine;
+use super::with_docker;
+use crate::harness::docker::{docker, inspect};
+use crate::harness::{Agent, Role, eventually};
 
 const COUNTER: &str = "job \"count\" {\n  group \"g\" {\n    restart {\n      delay = \"1s\"\n    }\n    task \"t\" {\n      driver = \"docker\"\n      \
     config {\n        image   = \"local/busybox:1\"\n        command = \"/bin/sh\"\n        args    = [\"-c\", \
@@ -18,10 +21,8 @@ fn counted(agent: &Agent, alloc: &str) -> Option<u64> {
 
 #[test]
 fn a_killed_agent_recovers_its_container_and_loses_no_logs() {
-    if !engine() {
-        return;
-    }
-    let mut agent = Agent::start();
+    require!(Docker);
+    let mut agent = Agent::ready(Role::Both, "");
     agent.submit(COUNTER);
     let alloc = agent.running("count");
     let name = format!("t-{alloc}");
@@ -55,10 +56,8 @@ fn a_killed_agent_recovers_its_container_and_loses_no_logs() {
 
 #[test]
 fn a_container_removed_without_the_agent_is_restarted() {
-    if !engine() {
-        return;
-    }
-    let mut agent = Agent::start();
+    require!(Docker);
+    let mut agent = Agent::ready(Role::Both, "");
     agent.submit(COUNTER);
     let alloc = agent.running("count");
     let name = format!("t-{alloc}");
@@ -66,7 +65,7 @@ fn a_container_removed_without_the_agent_is_restarted() {
     agent.kill();
     docker(&["rm", "-f", &name]);
     agent.boot();
-    let restarted = agent.alloc("count", "it runs again", |a| {
+    let restarted = agent.alloc_where("count", "it runs again", |a| {
         a["ClientStatus"] == "running" && a["TaskStates"]["t"]["Restarts"] == 1
     });
     assert_eq!(restarted["ID"], *alloc);
@@ -105,10 +104,8 @@ fn all_running(agent: &Agent, job: &str, count: usize) {
 
 #[test]
 fn containers_survive_restarts_of_their_agent() {
-    if !engine() {
-        return;
-    }
-    let mut agent = Agent::start();
+    require!(Docker);
+    let mut agent = Agent::ready(Role::Both, "");
     agent.submit(&COUNTER.replace("group \"g\" {", "group \"g\" {\n    count = 8"));
     all_running(&agent, "count", 8);
     let before = containers(&agent, "count");
@@ -126,16 +123,14 @@ fn containers_survive_restarts_of_their_agent() {
 
 #[test]
 fn the_exit_code_of_a_container_killed_without_the_agent_is_known() {
-    if !engine() {
-        return;
-    }
-    let mut agent = Agent::start();
+    require!(Docker);
+    let mut agent = Agent::ready(Role::Both, "");
     agent.submit(COUNTER);
     let alloc = agent.running("count");
     agent.kill();
     docker(&["kill", &format!("t-{alloc}")]);
     agent.boot();
-    let restarted = agent.alloc("count", "it runs again", |a| {
+    let restarted = agent.alloc_where("count", "it runs again", |a| {
         a["ClientStatus"] == "running" && a["TaskStates"]["t"]["Restarts"] == 1
     });
     assert_eq!(restarted["ID"], *alloc);
@@ -148,11 +143,9 @@ fn the_exit_code_of_a_container_killed_without_the_agent_is_known() {
 /// is back count as failures.
 #[test]
 fn tasks_are_restarted_after_a_restart_of_the_engine() {
-    if !engine() {
-        return;
-    }
+    require!(Docker, Dockerd, Namespaces);
     let mut engine = Engine::start();
-    let agent = Agent::with_plugin(&format!("endpoint = \"{}\"", engine.endpoint()));
+    let agent = with_docker(&format!("endpoint = \"{}\"", engine.endpoint()));
     let job = COUNTER
         .replace("restart {", "restart {\n      attempts = 100")
         .replace("config {", "config {\n        network_mode = \"none\"");
@@ -163,7 +156,7 @@ fn tasks_are_restarted_after_a_restart_of_the_engine() {
     let before = id(&engine);
     engine.stop();
     engine.boot();
-    let restarted = agent.alloc("count", "it runs again", |a| {
+    let restarted = agent.alloc_where("count", "it runs again", |a| {
         let task = &a["TaskStates"]["t"];
         a["ClientStatus"] == "running" && task["State"] == "running" && task["Restarts"] != 0
     });

@@ -1,20 +1,20 @@
 //! Tests `node add` and `node remove` on a machine with systemd, as a user who becomes root with sudo.
 
-use crate::machine::{Keys, Machine};
-use crate::support::{engine, eventually};
+use tumen_test_support::require;
+
+use super::machine::{Keys, Machine};
+use crate::harness::{TUMEN, eventually};
 
 /// A program that differs from the installed one, but does the same.
 const OTHER: &str = "cp /usr/local/bin/tumen /run/other && echo >>/run/other";
 
 #[test]
 fn a_machine_with_systemd_is_added_changed_and_removed() {
-    if !engine() {
-        return;
-    }
+    require!(Docker, Ssh);
     let keys = Keys::new();
     let first = Machine::start("systemd-first", &keys);
     let second = Machine::with_systemd("systemd-second", &keys);
-    first.copy(env!("CARGO_BIN_EXE_tumen"), "/usr/local/bin/tumen");
+    first.copy(TUMEN, "/usr/local/bin/tumen");
     first.start_program("tumen agent -server -secure -data-dir=/var/lib/tumen >/run/log 2>&1");
     eventually("variables can be written", || {
         let list = ["tumen", "operator", "join-token", "list"];

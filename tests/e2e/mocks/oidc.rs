@@ -1,5 +1,4 @@
-//! An OpenID Connect provider on loopback ports, where everybody is signed in already. Included by
-//! every test program that needs it.
+//! An OpenID Connect provider on loopback ports, where everybody is signed in already.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read, Write};
@@ -17,7 +16,7 @@ use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned, crypto};
 use url::{Url, form_urlencoded};
 
 /// Starts a provider, which ends with the process. Returns its address and, if it speaks TLS, the
-/// certificate of its authority. The page where users sign in never speaks TLS.
+/// certificate of its CA. The page where users sign in never speaks TLS.
 pub fn start(with_tls: bool) -> (String, String) {
     let [api, pages] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let at = |listener: &TcpListener| listener.local_addr().unwrap();
@@ -35,12 +34,12 @@ pub fn start(with_tls: bool) -> (String, String) {
         accept(api, move |conn| serve(&provider, conn));
         return (url, String::new());
     }
-    let (config, authority) = tls();
+    let (config, ca) = tls();
     accept(api, move |conn| {
         let session = ServerConnection::new(config.clone()).unwrap();
         serve(&provider, StreamOwned::new(session, conn));
     });
-    (url, authority)
+    (url, ca)
 }
 
 #[allow(deprecated, reason = "the other provider needs a C toolchain")]

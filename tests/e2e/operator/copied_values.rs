@@ -1,6 +1,8 @@
 //! Runs the commands of `docs/from-consul-and-vault.md` with sample exports.
 
-use crate::support::*;
+use tumen_test_support::require;
+
+use crate::harness::{Agent, commands_of};
 
 /// What `consul kv export` prints: a folder, and keys with their values in base64.
 const CONSUL: &str = r#"cat <<'END'
@@ -22,15 +24,15 @@ esac"#;
 
 #[test]
 fn keys_and_secrets_are_copied_into_variables() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
-    let page = include_str!("../../docs/from-consul-and-vault.md");
+    require!(Jq);
+    let agent = Agent::dev("");
+    let page = include_str!("../../../docs/from-consul-and-vault.md");
     let commands = commands_of(page);
     assert_eq!(commands.len(), 2);
+    agent.add_script("consul", CONSUL);
+    agent.add_script("vault", VAULT);
     for command in commands {
-        agent.shell(command, &[("consul", CONSUL), ("vault", VAULT)]);
+        agent.shell(command);
     }
     for (path, items) in [
         ("app", serde_json::json!({"greeting": "Hello \"world\""})),

@@ -1,6 +1,6 @@
 //! The archive of `operator debug`.
 
-use crate::agent::Agent;
+use crate::harness::Agent;
 
 const JOB: &str = r#"job "with-secret" {
   type = "batch"
@@ -19,8 +19,8 @@ const JOB: &str = r#"job "with-secret" {
 
 #[test]
 fn a_debug_archive_has_no_secrets() {
-    let agent = Agent::start("");
-    agent.submit(JOB, &[]);
+    let agent = Agent::dev("");
+    agent.submit(JOB);
     let script = "tumen operator debug -duration=2s -interval=1s >&2
         tar xzf nomad-debug-*.tar.gz
         cd nomad-debug-*Z
@@ -34,7 +34,7 @@ fn a_debug_archive_has_no_secrets() {
 
 #[test]
 fn a_debug_archive_that_cannot_be_written_is_an_error_at_once() {
-    let agent = Agent::start("");
+    let agent = Agent::dev("");
     let script = "timeout 60 tumen operator debug -duration=1h -output=/dev/null 2>&1 || echo $?";
     let output = agent.shell(script);
     assert!(output.contains("Error writing"), "{output}");

@@ -2,11 +2,10 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::agent::Agent;
+use crate::harness::{Agent, LIMIT};
 
 const JOB: &str = "job \"short\" {\n  type = \"batch\"\n  group \"g\" {\n    task \"t\" {\n      \
                    driver = \"raw_exec\"\n      config {\n        command = \"/bin/true\"\n      }\n    \
@@ -16,7 +15,7 @@ const JOB: &str = "job \"short\" {\n  type = \"batch\"\n  group \"g\" {\n    tas
 fn follow(agent: &Agent, query: &str) -> impl Iterator<Item = Value> + use<> {
     let address = agent.address.strip_prefix("http://").unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
-    let limit = Some(Duration::from_secs(60));
+    let limit = Some(LIMIT);
     stream.set_read_timeout(limit).unwrap();
     let request = format!(
         "GET /v1/event/stream?{query} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
@@ -34,9 +33,9 @@ fn follow(agent: &Agent, query: &str) -> impl Iterator<Item = Value> + use<> {
 
 #[test]
 fn programs_follow_the_changes_of_a_job() {
-    let agent = Agent::start("");
+    let agent = Agent::dev("");
     let mut events = follow(&agent, "topic=Job:short&topic=Allocation:short");
-    agent.submit(JOB, &[]);
+    agent.submit(JOB);
     let registered = events.next().unwrap();
     assert_eq!(registered["Type"], "JobRegistered");
     assert_eq!(registered["Payload"]["Job"]["ID"], "short");
@@ -51,8 +50,11 @@ fn programs_follow_the_changes_of_a_job() {
     let mut later = follow(&agent, &format!("index={index}&topic=*"));
     assert!(later.next().unwrap()["Index"].as_u64().unwrap() > index);
 
+    let search = r#"{"Text": "hor", "Context": "jobs"}"#;
     let found = agent
-        .shell("curl -sd '{\"Text\": \"hor\", \"Context\": \"jobs\"}' $NOMAD_ADDR/v1/search/fuzzy");
+        .request("POST", "/v1/search/fuzzy", search)
+        .unwrap()
+        .body;
     let found: Value = serde_json::from_str(&found).unwrap();
     assert_eq!(found["Matches"]["jobs"][0]["ID"], "short");
     assert_eq!(found["Matches"]["jobs"][0]["Scope"][0], "default");

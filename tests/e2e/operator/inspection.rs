@@ -4,27 +4,16 @@ use std::io::Read as _;
 
 use serde_json::Value;
 
-use crate::agent::Agent;
-
-fn text(agent: &Agent, path: &str) -> String {
-    agent.ok(&["operator", "api", path])
-}
-
-/// The error of a command that must fail.
-fn error(agent: &Agent, args: &[&str]) -> String {
-    let ran = agent.run(args);
-    assert!(!ran.status.success(), "{args:?}: {ran:?}");
-    String::from_utf8(ran.stderr).unwrap()
-}
+use crate::harness::{Agent, Role, TUMEN, eventually};
 
 /// Starts a client for `server`; returns it with the id of its node.
 fn client_of(server: &Agent, name: &str, more: &str) -> (Agent, String) {
-    let own = server.api("/v1/agent/self");
-    let rpc = &own["config"]["AdvertiseAddrs"]["RPC"];
-    let client = Agent::spawn(&format!(
-        "name = \"{name}\"\nserver {{\n enabled = false\n}}\nclient {{\n servers = [{rpc}]\n}}\n{more}"
+    let rpc = server.rpc;
+    let mut client = Agent::new(Role::Dev).with_program(&["env", "PRIVATE=value", TUMEN]);
+    client.start(&format!(
+        "name = \"{name}\"\nserver {{\n enabled = false\n}}\nclient {{\n servers = [\"{rpc}\"]\n}}\n{more}"
     ));
-    let id = server.eventually("the client is registered", |server| {
+    let id = eventually("the client is registered", || {
         let nodes = server.api("/v1/nodes");
         let node = nodes.as_array()?.iter().find(|n| n["Name"] == name)?;
         let id = node["ID"].as_str()?.to_owned();
@@ -35,8 +24,7 @@ fn client_of(server: &Agent, name: &str, more: &str) -> (Agent, String) {
 
 #[test]
 fn any_agent_is_inspected_through_another_one() {
-    let server = Agent::spawn("name = \"s1\"\n");
-    server.await_node();
+    let server = Agent::dev("name = \"s1\"\n");
     let own = server.api("/v1/nodes")[0]["ID"].clone();
     let host = server.api(&format!("/v1/agent/host?node_id={}", own.as_str().unwrap()));
     assert_eq!(host["AgentID"], own);
@@ -48,20 +36,15 @@ fn any_agent_is_inspected_through_another_one() {
     assert_eq!(host["AgentID"], node);
     let environment = &host["HostData"]["Environment"];
     assert_eq!(environment["PATH"], std::env::var("PATH").unwrap());
-    assert_eq!(environment["CARGO_PKG_NAME"], "<redacted>");
+    assert_eq!(environment["PRIVATE"], "<redacted>");
     let leader = client.api("/v1/agent/host?server_id=leader");
     assert_eq!(leader["AgentID"], "s1.global");
 
-    let tasks = |agent: &str| {
-        text(
-            &server,
-            &format!("/v1/agent/pprof/goroutine?debug=2&{agent}"),
-        )
-    };
+    let tasks = |agent: &str| server.get(&format!("/v1/agent/pprof/goroutine?debug=2&{agent}"));
     assert!(tasks("server_id=s1").contains("]: eval-broker\n"));
     let of_client = tasks("node_id=c1");
     assert!(of_client.contains("]: network\n") && !of_client.contains("eval-broker"));
-    let words = text(&server, "/v1/agent/pprof/cmdline");
+    let words = server.get("/v1/agent/pprof/cmdline");
     assert!(
         words.ends_with("\0agent\0-dev\0-config=agent.hcl"),
         "{words}"
@@ -75,7 +58,7 @@ fn any_agent_is_inspected_through_another_one() {
         ("-service-name=sshd", "must contain `tumen` or `nomad`"),
         ("-follow", "Either -service-name or -on-disk must be set"),
     ] {
-        let found = error(&server, &["monitor", "export", flags]);
+        let found = server.refused(&["monitor", "export", flags]);
         assert!(found.contains(expected), "{found}");
     }
 
@@ -92,22 +75,22 @@ fn any_agent_is_inspected_through_another_one() {
     }
     let clients = std::fs::read_dir(server.path("found/client")).unwrap();
     assert_eq!(clients.count(), 1, "the server is recorded once");
-    let unknown = error(&server, &["operator", "debug", "-node-id=c9"]);
+    let unknown = server.refused(&["operator", "debug", "-node-id=c9"]);
     assert_eq!(unknown, "No node \"c9\" found\n");
 }
 
 #[test]
 fn the_inspected_agent_decides_whether_debugging_is_enabled() {
-    let server = Agent::start("");
+    let server = Agent::dev("");
     let (client, _) = client_of(&server, "c1", "enable_debug = false\n");
     for path in ["host", "pprof/cmdline", "pprof/profile", "pprof/goroutine"] {
         for agent in [&server, &client] {
             let path = format!("/v1/agent/{path}?node_id=c1");
-            let found = error(agent, &["operator", "api", &path]);
+            let found = agent.refused(&["operator", "api", &path]);
             assert!(found.contains("403 (Permission denied"), "{path}: {found}");
         }
     }
-    let found = error(&client, &["operator", "api", "/v1/agent/schedulers"]);
+    let found = client.refused(&["operator", "api", "/v1/agent/schedulers"]);
     assert!(found.contains("400 (Server only endpoint)"), "{found}");
     client.ok(&["check"]);
     let checked = client.run(&["check", "-min-servers=2"]);
@@ -116,7 +99,7 @@ fn the_inspected_agent_decides_whether_debugging_is_enabled() {
 
 #[test]
 fn scheduler_workers_take_only_the_enabled_types_of_jobs() {
-    let agent = Agent::start("");
+    let agent = Agent::dev("");
     let configure = |count: i32, types: &str| {
         let body = format!(r#"{{"num_schedulers": {count}, "enabled_schedulers": [{types}]}}"#);
         let call = "tumen operator api -X PUT /v1/agent/schedulers/config";
@@ -126,7 +109,7 @@ fn scheduler_workers_take_only_the_enabled_types_of_jobs() {
         let task = "task \"t\" {\n driver = \"mock_driver\"\n config {\n run_for = \"1h\"\n }\n}";
         let job =
             format!("job \"{kind}\" {{\n type = \"{kind}\"\n group \"g\" {{\n {task}\n }}\n}}");
-        agent.submit(&job, &[]);
+        agent.submit(&job);
     };
     let status = |job: &str| agent.api(&format!("/v1/job/{job}/evaluations"))[0]["Status"].clone();
     let workers = || agent.api("/v1/agent/schedulers")["schedulers"].clone();
@@ -156,20 +139,17 @@ fn scheduler_workers_take_only_the_enabled_types_of_jobs() {
 
 #[test]
 fn a_snapshot_of_an_allocation_has_its_data_and_no_secrets() {
-    let agent = Agent::start("");
+    let agent = Agent::dev("");
     let long = "n".repeat(150);
     let script = format!(
         "mkdir local/{long}; seq 300000 >local/{long}/big; ln -s ../secrets/key local/link; \
          echo hunter2 >secrets/key; echo shared >../alloc/data/note; touch local/empty"
     );
-    agent.submit(
-        &format!(
-            "job \"files\" {{\n type = \"batch\"\n group \"g\" {{\n task \"t\" {{\n \
+    agent.submit(&format!(
+        "job \"files\" {{\n type = \"batch\"\n group \"g\" {{\n task \"t\" {{\n \
              driver = \"raw_exec\"\n config {{\n command = \"/bin/sh\"\n \
              args = [\"-c\", \"{script}\"]\n }}\n }}\n }}\n}}"
-        ),
-        &[],
-    );
+    ));
     let alloc = agent.alloc("files", "complete");
     let id = alloc["ID"].as_str().unwrap();
     let found = agent.shell(&format!(

@@ -1,25 +1,17 @@
 //! What operators do with a running job: scaling, actions, version tags.
 
-use super::support::{Agent, engine, eventually, example};
+use crate::harness::{Agent, eventually, example};
 
 #[test]
 fn a_job_is_scaled_within_its_limits_and_runs_its_actions() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
+    let agent = Agent::dev("");
     agent.submit(&example("actions.nomad.hcl"));
     agent.running("notes");
     eventually("the deployment has ended", || {
         let latest = agent.api("/v1/job/notes/deployment");
         (latest["Status"] == "successful").then_some(())
     });
-    let error = |args: &[&str]| {
-        let ran = agent.run(args);
-        assert!(!ran.status.success(), "{args:?}");
-        String::from_utf8(ran.stderr).unwrap()
-    };
-    let refused = error(&["job", "scale", "notes", "4"]);
+    let refused = agent.refused(&["job", "scale", "notes", "4"]);
     assert!(
         refused.contains("greater than scaling policy maximum: 4 > 3"),
         "{refused}"
@@ -38,7 +30,7 @@ fn a_job_is_scaled_within_its_limits_and_runs_its_actions() {
 
     let newest = agent.ok(&["job", "action", "-job", "notes", "newest"]);
     assert!(newest.contains("20"), "{newest}");
-    let unknown = error(&["action", "-job", "notes", "oldest"]);
+    let unknown = agent.refused(&["action", "-job", "notes", "oldest"]);
     assert!(unknown.contains("has no action \"oldest\""), "{unknown}");
     let status = agent.ok(&["job", "status", "notes"]);
     assert!(
@@ -53,7 +45,7 @@ fn a_job_is_scaled_within_its_limits_and_runs_its_actions() {
     let history = agent.ok(&["job", "history", "-p", "-diff-tag", "one", "notes"]);
     assert!(history.contains("Tag Name        = one"), "{history}");
     assert!(history.contains("Count: \"1\" => \"2\""), "{history}");
-    let taken = error(&["job", "tag", "apply", "-name", "one", "notes"]);
+    let taken = agent.refused(&["job", "tag", "apply", "-name", "one", "notes"]);
     assert!(
         taken.contains("already exists on a different version"),
         "{taken}"
@@ -73,18 +65,13 @@ fn a_job_is_scaled_within_its_limits_and_runs_its_actions() {
 
 #[test]
 fn a_batch_job_ends_when_its_time_is_up() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
+    let agent = Agent::dev("");
     agent.submit(
         "job \"limited\" {\n  type = \"batch\"\n  group \"g\" {\n    max_run_duration = \"1s\"\n    \
          task \"t\" {\n      driver = \"raw_exec\"\n      config {\n        command = \"/bin/sleep\"\n        \
          args    = [\"1000\"]\n      }\n    }\n  }\n}\n",
     );
-    let ended = agent.alloc("limited", "its time is up", |a| {
-        a["ClientStatus"] == "complete"
-    });
+    let ended = agent.alloc("limited", "complete");
     let events = ended["TaskStates"]["t"]["Events"].as_array().unwrap();
     let last = events.last().unwrap();
     assert_eq!(last["Type"], "Killed", "{events:#?}");

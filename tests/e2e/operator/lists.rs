@@ -1,10 +1,9 @@
 //! Tests that every list can be filtered, paged and reversed.
 
-use std::process::Command;
-
 use serde_json::Value;
 
-use crate::agent::Agent;
+use crate::harness::http::encoded;
+use crate::harness::{Agent, eventually};
 
 const JOB: &str = r#"variable "name" {}
 job "NAME" {
@@ -43,28 +42,28 @@ tumen job eval -detach one
 tumen operator root keyring rotate -now"#;
 
 /// The items of a list, and the token of the next page.
-fn get(agent: &Agent, token: &str, path: &str, query: &[&str]) -> (Vec<Value>, String) {
-    let mut curl = Command::new("curl");
-    curl.args(["-sG", "-w", "\n%header{x-nomad-nexttoken}", "-H"]);
-    curl.arg(format!("X-Nomad-Token: {token}"));
-    curl.args(query.iter().flat_map(|pair| ["--data-urlencode", pair]));
-    let ran = curl.arg(format!("{}{path}", agent.address)).output();
-    let text = String::from_utf8(ran.unwrap().stdout).unwrap();
-    let (body, next) = text.rsplit_once('\n').unwrap();
-    let items = serde_json::from_str(body).unwrap_or_else(|_| panic!("{path} {query:?}: {body}"));
+fn list(agent: &Agent, path: &str, query: &[&str]) -> (Vec<Value>, String) {
+    let mut path = path.to_owned();
+    for (name, value) in query.iter().map(|pair| pair.split_once('=').unwrap()) {
+        let separator = if path.contains('?') { '&' } else { '?' };
+        path += &format!("{separator}{name}={}", encoded(value));
+    }
+    let response = agent.request("GET", &path, "").unwrap();
+    let items = serde_json::from_str(&response.body);
+    let items = items.unwrap_or_else(|_| panic!("{path}: {response:?}"));
+    let next = response.header("X-Nomad-NextToken").unwrap_or_default();
     (items, next.to_owned())
 }
 
 #[test]
 fn every_list_is_filtered_paged_and_reversed() {
-    let agent = Agent::with_access_control();
-    let token = agent.ok(&["acl", "token", "self", "-t", "{{.SecretID}}"]);
-    let get = |path: &str, query: &[&str]| get(&agent, token.trim(), path, query);
+    let agent = Agent::with_acl("");
+    let get = |path: &str, query: &[&str]| list(&agent, path, query);
     for name in ["one", "two"] {
-        agent.submit(&JOB.replace("NAME", name), &[&format!("name={name}")]);
+        agent.submit_with(&JOB.replace("NAME", name), &format!("name={name}"));
     }
-    agent.shell(&format!("export NOMAD_TOKEN={token}{OBJECTS}"));
-    agent.eventually("the jobs are deployed", |_| {
+    agent.shell(OBJECTS);
+    eventually("the jobs are deployed", || {
         let done = get("/v1/deployments", &["filter=Status == successful"]).0;
         let instances = ["one", "two"].map(|name| get(&format!("/v1/service/{name}"), &[]).0.len());
         (done.len() == 2 && instances == [2, 2]).then_some(())
@@ -128,9 +127,7 @@ fn every_list_is_filtered_paged_and_reversed() {
     ] {
         let id = get(list, &[]).0[0]["ID"].clone();
         let request = serde_json::json!({"Context": context, "Prefix": id});
-        let found = agent.shell(&format!(
-            "export NOMAD_TOKEN={token}tumen operator api /v1/search <<<'{request}'"
-        ));
+        let found = agent.shell(&format!("tumen operator api /v1/search <<<'{request}'"));
         assert!(found.contains(&format!("[{id}]")), "{found}");
     }
 

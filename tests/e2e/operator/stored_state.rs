@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::agent::Agent;
+use crate::harness::Agent;
 
 const JOB: &str = r#"job "with-secret" {
   group "g" {
@@ -25,9 +25,8 @@ fn json(agent: &Agent, args: &[&str]) -> Value {
 #[test]
 fn a_data_directory_is_read_without_changes_and_without_secrets() {
     let data = tempfile::tempdir().unwrap();
-    let agent = Agent::spawn(&format!("data_dir = {:?}\n", data.path()));
-    agent.await_node();
-    agent.submit(JOB, &[]);
+    let agent = Agent::dev(&format!("data_dir = {:?}\n", data.path()));
+    agent.submit(JOB);
     let alloc = agent.alloc("with-secret", "running");
     // Of the running agent; the copy does not change by itself.
     agent.ok(&["operator", "raft", "info", data.path().to_str().unwrap()]);
@@ -82,8 +81,8 @@ fn a_data_directory_is_read_without_changes_and_without_secrets() {
 fn a_redacted_snapshot_gives_no_access() {
     const ACCESSOR: &str = "11111111-2222-4333-8444-555555555555";
     const SECRET: &str = "53454352-4554-4f46-5448-45544f4b454e";
-    let agent = Agent::with_access_control();
-    agent.submit(JOB, &[]);
+    let agent = Agent::with_acl("");
+    agent.submit(JOB);
     std::fs::write(agent.path("secret"), SECRET).unwrap();
     let accessor = format!("-accessor={ACCESSOR}");
     agent.ok(&["acl", "token", "create", "-policy=p", &accessor, "secret"]);

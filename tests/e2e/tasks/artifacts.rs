@@ -8,8 +8,9 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
+use tumen_test_support::require;
 
-use crate::agent::Agent;
+use crate::harness::Agent;
 
 /// Serves files over HTTP until the test ends; returns the URL. A request for `/private` needs the
 /// header `X-Token`.
@@ -78,6 +79,7 @@ fn events(alloc: &Value) -> Vec<(String, String)> {
 
 #[test]
 fn artifacts_are_there_when_the_task_starts() {
+    require!(Git);
     let files = tempfile::tempdir().unwrap();
     std::fs::set_permissions(files.path(), PermissionsExt::from_mode(0o755)).unwrap();
     shell(
@@ -95,12 +97,12 @@ fn artifacts_are_there_when_the_task_starts() {
         ("private", b"key".to_vec()),
     ]));
     let dir = files.path().display();
-    let agent = Agent::start(&format!(
-        "  artifact {{\n    filesystem_isolation_extra_paths = [\"d:r:{dir}\"]\n  }}"
+    let agent = Agent::dev(&format!(
+        "client {{\n  artifact {{\n    filesystem_isolation_extra_paths = [\"d:r:{dir}\"]\n  }}\n}}"
     ));
 
-    let example = include_str!("../../examples/artifact.nomad.hcl");
-    agent.submit(example, &[&format!("files={url}")]);
+    let example = include_str!("../../../examples/artifact.nomad.hcl");
+    agent.submit_with(example, &format!("files={url}"));
     assert_eq!(agent.output("site"), "Hello from an artifact\n");
 
     let sources = format!(
@@ -113,7 +115,7 @@ fn artifacts_are_there_when_the_task_starts() {
     );
     let script = "cat local/old/page local/new/docs/page local/index.html $NOMAD_ALLOC_DIR/data/key; \
                   stat -c %u local/index.html";
-    agent.submit(&job("all", script, &sources), &[]);
+    agent.submit(&job("all", script, &sources));
     let output = agent.output("all");
     let (content, owner) = output.trim_end().rsplit_once("key").unwrap();
     assert_eq!(content, "v1\nv2\nHello from an artifact\n");
@@ -122,7 +124,7 @@ fn artifacts_are_there_when_the_task_starts() {
     assert!(own != 0 || owner != "0", "{owner}");
 
     let missing = format!("artifact {{\n  source = \"{url}/nothing\"\n}}\n");
-    agent.submit(&job("missing", "true", &missing), &[]);
+    agent.submit(&job("missing", "true", &missing));
     let alloc = agent.alloc("missing", "failed");
     let events = events(&alloc);
     let failed = events
@@ -148,9 +150,9 @@ fn artifacts_are_there_when_the_task_starts() {
         let name = format!("broken-{number}");
         let artifact = "artifact {\n  source = \"${NOMAD_META_source}\"\n}\n";
         let meta = format!("meta {{\n  source = {source:?}\n}}\n");
-        agent.submit(&job(&name, "true", &(meta + artifact)), &[]);
+        agent.submit(&job(&name, "true", &(meta + artifact)));
         agent.alloc(&name, "failed");
     }
-    agent.submit(&job("after", "echo still here", ""), &[]);
+    agent.submit(&job("after", "echo still here", ""));
     assert_eq!(agent.output("after"), "still here\n");
 }

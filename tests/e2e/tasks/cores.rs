@@ -1,21 +1,23 @@
-//! Tests tasks that have processor cores for themselves.
+//! Tests tasks that have CPU cores for themselves.
 
-use crate::agent::Agent;
+use tumen_test_support::require;
+
+use crate::harness::{Agent, eventually};
 
 #[test]
 fn a_task_runs_on_its_own_cores() {
-    let agent = Agent::start("");
+    let agent = Agent::dev("");
     let node = &agent.api("/v1/nodes?resources=true")[0];
     let cores = &node["NodeResources"]["Cpu"]["ReservableCpuCores"];
     let first = cores[0].as_u64().unwrap();
-    let example = include_str!("../../examples/cores.nomad.hcl");
-    agent.submit(example, &[]);
+    let example = include_str!("../../../examples/cores.nomad.hcl");
+    agent.submit(example);
     assert_eq!(agent.output("cores"), format!("core {first}, 1 in all\n"));
 
     let all = cores.as_array().unwrap().len();
     let too_many = example.replace("cores  = 1", &format!("cores  = {}", all + 1));
-    agent.submit(&too_many.replace("job \"cores\"", "job \"large\""), &[]);
-    agent.eventually("the job is explained", |agent| {
+    agent.submit(&too_many.replace("job \"cores\"", "job \"large\""));
+    eventually("the job is explained", || {
         let why = agent.run(&["why", "large"]);
         let why = String::from_utf8(why.stdout).unwrap();
         why.contains("core").then_some(())
@@ -42,29 +44,26 @@ job "shared" {
 
 #[test]
 fn other_tasks_leave_the_cores_of_a_task() {
-    let agent = Agent::start("");
+    require!(Root, Cgroups, TwoCpus);
+    let agent = Agent::dev("");
     let node = &agent.api("/v1/nodes?resources=true")[0];
     let cores = node["NodeResources"]["Cpu"]["TotalCpuCores"]
         .as_u64()
         .unwrap();
-    if !rustix::process::geteuid().is_root() || cores < 2 {
-        eprintln!("skipped: this needs root and two processor cores");
-        return;
-    }
-    agent.submit(SHARED, &[]);
+    agent.submit(SHARED);
     let last = |agent: &Agent| {
         let seen = agent.ok(&["alloc", "logs", "-job", "shared"]);
         seen.lines().last().map(str::to_string)
     };
     let uses = |count: u64| {
-        agent.eventually("the task uses the right number of cores", |agent| {
-            (last(agent)? == count.to_string()).then_some(())
+        eventually("the task uses the right number of cores", || {
+            (last(&agent)? == count.to_string()).then_some(())
         });
     };
     agent.alloc("shared", "running");
     uses(cores);
-    let pinned = include_str!("../../examples/cores.nomad.hcl");
-    agent.submit(&pinned.replace("nproc)", "nproc); sleep 1000"), &[]);
+    let pinned = include_str!("../../../examples/cores.nomad.hcl");
+    agent.submit(&pinned.replace("nproc)", "nproc); sleep 1000"));
     uses(cores - 1);
     agent.ok(&["job", "stop", "-detach", "cores"]);
     uses(cores);

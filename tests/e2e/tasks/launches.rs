@@ -1,6 +1,6 @@
 //! Jobs that launch others, with real processes.
 
-use super::support::{Agent, engine, eventually, example};
+use crate::harness::{Agent, eventually, example};
 
 /// The jobs that a job has launched and that have ended.
 fn ended_children(agent: &Agent, parent: &str) -> Vec<String> {
@@ -22,10 +22,7 @@ fn output(agent: &Agent, job: &str) -> String {
 
 #[test]
 fn a_periodic_job_is_launched_by_its_schedule_and_by_force() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
+    let agent = Agent::dev("");
     agent.submit(&example("periodic.nomad.hcl"));
     let status = agent.ok(&["job", "status", "backup"]);
     assert!(status.contains("Next Periodic Launch = 2"), "{status}");
@@ -52,10 +49,7 @@ fn a_periodic_job_is_launched_by_its_schedule_and_by_force() {
 
 #[test]
 fn a_dispatched_job_gets_its_payload_and_metadata() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
+    let agent = Agent::dev("");
     agent.submit(&example("dispatch.nomad.hcl"));
     std::fs::write(agent.path("input"), "one two three\n").unwrap();
     let dispatch = [
@@ -88,10 +82,7 @@ fn a_dispatched_job_gets_its_payload_and_metadata() {
 
 #[test]
 fn a_dispatch_can_wait_for_the_end_of_its_job() {
-    if !engine() {
-        return;
-    }
-    let agent = Agent::start();
+    let agent = Agent::dev("");
     agent.submit(
         r#"job "check" {
   type = "batch"

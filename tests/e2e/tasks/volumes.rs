@@ -1,10 +1,13 @@
 //! Tests host volumes that are created through the API.
 
-use crate::agent::Agent;
+use tumen_test_support::require;
+
+use crate::harness::{Agent, eventually};
 
 #[test]
 fn a_claim_of_a_sticky_volume_outlives_its_allocation() {
-    let agent = Agent::start("");
+    require!(Root);
+    let agent = Agent::dev("");
     agent.ok(&["volume", "init"]);
     let made = agent.ok(&["volume", "create", "volume.nomad.hcl"]);
     let volume = made.trim().rsplit(' ').next().unwrap();
@@ -13,9 +16,9 @@ fn a_claim_of_a_sticky_volume_outlives_its_allocation() {
         let log = std::path::Path::new(path.as_str().unwrap()).join("starts");
         std::fs::read_to_string(log).map_or(0, |log| log.lines().count())
     };
-    let example = include_str!("../../examples/sticky-volume.nomad.hcl");
-    agent.submit(example, &[]);
-    agent.eventually("the task has written", |_| (starts() == 1).then_some(()));
+    let example = include_str!("../../../examples/sticky-volume.nomad.hcl");
+    agent.submit(example);
+    eventually("the task has written", || (starts() == 1).then_some(()));
     let list = || agent.ok(&["volume", "claim", "list", "-job=ledger", "-verbose"]);
     let claims = list();
     let row: Vec<&str> = claims.lines().nth(1).unwrap().split_whitespace().collect();
@@ -23,7 +26,7 @@ fn a_claim_of_a_sticky_volume_outlives_its_allocation() {
 
     let first = agent.api("/v1/volumes/claims")[0]["AllocID"].clone();
     agent.ok(&["alloc", "stop", "-detach", first.as_str().unwrap()]);
-    agent.eventually("the replacement has written", |_| {
+    eventually("the replacement has written", || {
         (starts() == 2).then_some(())
     });
     assert_eq!(list(), claims);
@@ -35,7 +38,7 @@ fn a_claim_of_a_sticky_volume_outlives_its_allocation() {
 
 #[test]
 fn a_created_volume_decides_where_a_job_runs_and_keeps_its_data() {
-    let agent = Agent::start("");
+    let agent = Agent::dev("");
     agent.ok(&["volume", "init"]);
     let made = agent.ok(&["volume", "create", "volume.nomad.hcl"]);
     let id = made.trim().rsplit(' ').next().unwrap();
@@ -48,7 +51,7 @@ fn a_created_volume_decides_where_a_job_runs_and_keeps_its_data() {
                source = \"example\"\n    }\n    task \"t\" {\n      driver = \"raw_exec\"\n      \
                config {\n        command = \"/bin/sleep\"\n        args = [\"1000000\"]\n      }\n    \
                }\n  }\n}\n";
-    agent.submit(job, &[]);
+    agent.submit(job);
     agent.alloc("db", "running");
     let refused = agent.run(&["volume", "delete", id]);
     let error = String::from_utf8(refused.stderr).unwrap();
@@ -64,7 +67,7 @@ fn a_created_volume_decides_where_a_job_runs_and_keeps_its_data() {
 /// CVE-2026-7474: a plugin was the program with the name in the request.
 #[test]
 fn a_volume_plugin_is_never_a_program_of_the_request() {
-    let agent = Agent::start("");
+    let agent = Agent::dev("");
     let program = agent.path("plugin");
     let marker = agent.path("ran");
     std::fs::write(&program, format!("#!/bin/sh\ntouch {}\n", marker.display())).unwrap();

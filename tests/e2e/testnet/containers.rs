@@ -6,8 +6,11 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
+use tumen_test_support::require;
 
-use super::nets::{Testnets, address, get, wait_for};
+use crate::harness::eventually;
+use crate::harness::http::{get, get_json};
+use crate::harness::testnets::{Testnets, address};
 
 const JOB: &str = r#"
 job "cache" {
@@ -88,11 +91,7 @@ fn docker(args: &[&str]) -> String {
 
 /// The addresses of the job's instances from the service catalog.
 fn instances(http: &str) -> Vec<String> {
-    let response = get(&format!("{http}/v1/service/redis")).unwrap_or_default();
-    let body = response
-        .split_once("\r\n\r\n")
-        .map_or("[]", |(_, body)| body);
-    let services: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
+    let services = get_json(&format!("{http}/v1/service/redis")).unwrap_or_default();
     let services = services.as_array().into_iter().flatten();
     services
         .map(|s| format!("{}:{}", s["Address"].as_str().unwrap(), s["Port"]))
@@ -115,7 +114,7 @@ fn responds(addr: &String) -> bool {
 fn interrupt(nets: &Testnets, line: &str) {
     let mut up = nets.command(line).stdout(Stdio::null()).spawn().unwrap();
     let node = nets.root().join("early/s1/agent.hcl");
-    wait_for("the first node is about to start", || {
+    eventually("the first node is about to start", || {
         node.exists().then_some(())
     });
     let pid = Pid::from_raw(i32::try_from(up.id()).unwrap()).unwrap();
@@ -126,10 +125,7 @@ fn interrupt(nets: &Testnets, line: &str) {
 
 #[test]
 fn nodes_in_containers_support_the_same_commands() {
-    if !std::path::Path::new("/var/run/docker.sock").exists() {
-        eprintln!("skipped: no Docker engine");
-        return;
-    }
+    require!(Docker);
     let testnets = CleanedUp(Testnets::new());
     let nets = &testnets.0;
     let up = nets.run("testnet up t -mode=docker -clients=2").ok();
@@ -155,16 +151,16 @@ fn nodes_in_containers_support_the_same_commands() {
         let instances = instances(&http);
         (instances.len() == 2 && instances.iter().all(responds)).then_some(())
     };
-    wait_for("two instances respond", two_respond);
+    eventually("two instances respond", two_respond);
 
     let status = |node: &str| nets.row(node).unwrap()[1].clone();
     let is = |node: &str, wanted: &str| status(node).starts_with(wanted).then_some(());
     nets.run("testnet isolate c1").ok();
-    wait_for("the servers mark c1 as down", || is("c1", "down"));
+    eventually("the servers mark c1 as down", || is("c1", "down"));
     let c1 = nets.row("c1").unwrap()[2].clone();
     assert!(get(&format!("http://{c1}/v1/agent/self")).is_some());
     nets.run("testnet heal").ok();
-    wait_for("c1 is ready again", || is("c1", "ready"));
+    eventually("c1 is ready again", || is("c1", "ready"));
 
     nets.run("testnet pause c2").ok();
     assert_eq!(status("c2"), "paused");
@@ -173,12 +169,12 @@ fn nodes_in_containers_support_the_same_commands() {
     assert!(status("c1").starts_with("dead"), "{}", status("c1"));
     assert!(get(&format!("http://{c1}/v1/agent/self")).is_none());
     nets.run("testnet start c1").ok();
-    wait_for("both are ready", || {
+    eventually("both are ready", || {
         is("c1", "ready").and(is("c2", "ready"))
     });
     let log = nets.run("testnet logs c1").ok();
     assert_eq!(log.matches("Tumen agent started!").count(), 2, "{log}");
-    wait_for("two instances respond again", two_respond);
+    eventually("two instances respond again", two_respond);
 
     assert!(nets.run("testnet add").ok().contains("Node c3 is ready"));
     nets.run("testnet rm c3").ok();

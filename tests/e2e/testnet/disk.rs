@@ -5,19 +5,22 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use super::load::{register, register_with, retry, send, send_with_timeout};
-use super::nets::{get, wait_for};
+use tumen_test_support::require;
+
+use super::load::{register, register_with, retry, send};
 use super::servers::{Cluster, Tasks};
+use crate::harness::eventually;
+use crate::harness::http::{Request, get};
 
 /// A tmpfs with an adjustable size for a node's data.
 struct Disk(PathBuf);
 
 impl Disk {
-    /// Moves the node's data to a tmpfs. `None` if mounts are not permitted here.
-    fn under(cluster: &Cluster, node: &str) -> Option<Self> {
+    /// Moves the node's data to a tmpfs.
+    fn under(cluster: &Cluster, node: &str) -> Self {
         let data = cluster.nets.root().join("t").join(node).join("data");
         cluster.kill(node);
-        wait_for("the node is dead", || {
+        eventually("the node is dead", || {
             cluster
                 .nets
                 .row(node)
@@ -27,21 +30,19 @@ impl Disk {
         fs::rename(&data, &before).unwrap();
         fs::create_dir(&data).unwrap();
         let options = ["-t", "tmpfs", "-o", "size=4g", "tmpfs"];
-        let mounted = Command::new("mount").args(options).arg(&data).output();
-        match mounted {
-            Ok(mounted) if mounted.status.success() => {}
-            refused => {
-                println!("skipped: mounts are not permitted: {refused:?}");
-                return None;
-            }
-        }
+        let mounted = Command::new("mount")
+            .args(options)
+            .arg(&data)
+            .output()
+            .unwrap();
+        assert!(mounted.status.success(), "{mounted:?}");
         let disk = Self(data);
         let copy = ["-a", "--sparse=always"];
         let all = before.join(".");
         let copied = Command::new("cp").args(copy).arg(all).arg(&disk.0).status();
         assert!(copied.unwrap().success());
         cluster.nets.run(&format!("testnet restart {node}")).ok();
-        Some(disk)
+        disk
     }
 
     fn resize(&self, size: &str) -> bool {
@@ -55,7 +56,7 @@ impl Disk {
 
     /// Shrinks the file system to its used size.
     fn fill(&self) {
-        wait_for("the disk is full", || {
+        eventually("the disk is full", || {
             let now = rustix::fs::statvfs(&self.0).unwrap();
             let used = (now.f_blocks - now.f_bfree) * now.f_frsize;
             // Fails if the node has written more meanwhile.
@@ -78,47 +79,49 @@ impl Drop for Disk {
 
 #[test]
 fn a_server_reports_a_full_disk_and_recovers() {
+    require!(Mounts);
     let cluster = Cluster::up("-clients=1 -driver=mock");
-    let Some(disk) = Disk::under(&cluster, "s2") else {
-        return;
-    };
+    let disk = Disk::under(&cluster, "s2");
     let (full, others) = (cluster.http[1], [cluster.http[0], cluster.http[2]]);
     let waiting = std::thread::spawn(move || {
         let path = "/v1/deployments?index=1&wait=5m&stale";
-        send_with_timeout(Duration::from_secs(120), full, "GET", path, "").unwrap()
+        Request::new(full, "GET", path)
+            .timeout(Duration::from_secs(120))
+            .send("")
+            .unwrap()
     });
     disk.fill();
     let note = "x".repeat(50_000);
     let mut written = 0;
-    let health = wait_for("the server reports that its disk has failed", || {
+    let health = eventually("the server reports that its disk has failed", || {
         written += 1;
         let name = format!("full-{written}");
         retry(&others, written, |to| register_with(to, &name, &note));
         let health = send(full, "GET", "/v1/agent/health", "").unwrap();
         health
-            .text
+            .body
             .contains("its disk has failed")
             .then_some(health)
     });
     assert_eq!(health.status, 500, "{health:?}");
-    assert!(health.text.contains("server s2 "), "{health:?}");
-    assert!(health.text.contains("No space left"), "{health:?}");
+    assert!(health.body.contains("server s2 "), "{health:?}");
+    assert!(health.body.contains("No space left"), "{health:?}");
     let read = send(full, "GET", "/v1/jobs", "").unwrap();
     let written = register(full, "refused").unwrap();
     // Blocking queries have to fail as well, or they would never return.
     for refused in [read, written, waiting.join().unwrap()] {
         assert_eq!(refused.status, 500, "{refused:?}");
-        assert!(refused.text.contains("server s2 "), "{refused:?}");
+        assert!(refused.body.contains("server s2 "), "{refused:?}");
     }
     assert_eq!(send(full, "GET", "/v1/jobs?stale", "").unwrap().status, 200);
-    wait_for("its metrics show the failure", || {
+    eventually("its metrics show the failure", || {
         let metrics = get(&format!("http://{full}/v1/metrics?format=prometheus"))?;
         metrics.contains("\ntumen_raft_failed 1").then_some(())
     });
     let healthy = |expected: bool| {
         let command = format!("operator autopilot health -address=http://{}", others[0]);
         let wanted = format!("Healthy: {expected}");
-        wait_for(&wanted, || {
+        eventually(&wanted, || {
             let health = cluster.nets.run(&command).out;
             health.starts_with(&wanted).then_some(())
         });
@@ -128,7 +131,7 @@ fn a_server_reports_a_full_disk_and_recovers() {
     assert_eq!(response.status, 200, "{response:?}");
 
     disk.free();
-    wait_for("it has caught up", || {
+    eventually("it has caught up", || {
         let jobs = cluster.jobs(1)?;
         jobs.contains("\"ID\":\"without-it\"").then_some(())
     });
@@ -141,10 +144,9 @@ fn a_server_reports_a_full_disk_and_recovers() {
 /// The client reports why a task does not start. When there is space again, it has kept its tasks.
 #[test]
 fn a_client_reports_a_full_disk_and_keeps_its_tasks() {
+    require!(Mounts);
     let cluster = Cluster::up("-clients=1 -driver=raw_exec");
-    let Some(disk) = Disk::under(&cluster, "c1") else {
-        return;
-    };
+    let disk = Disk::under(&cluster, "c1");
     disk.fill();
     let job = r#"{"Job":{"ID":"early","Name":"early","Type":"batch","Datacenters":["*"],"TaskGroups":[
         {"Name":"g","Count":1,"RestartPolicy":{"Attempts":0,"Mode":"fail"},
@@ -152,7 +154,7 @@ fn a_client_reports_a_full_disk_and_keeps_its_tasks() {
         "Config":{"command":"/bin/true"},"Resources":{"CPU":20,"MemoryMB":20}}]}]}}"#;
     let (response, _) = retry(&cluster.http, 0, |to| send(to, "PUT", "/v1/jobs", job));
     assert_eq!(response.status, 200, "{response:?}");
-    wait_for("the servers know why the task failed", || {
+    eventually("the servers know why the task failed", || {
         let url = format!("http://{}/v1/job/early/allocations", cluster.http[0]);
         let allocs = get(&url)?;
         let failed = allocs.contains("\"ClientStatus\":\"failed\"");

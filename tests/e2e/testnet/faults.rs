@@ -3,7 +3,10 @@
 use std::fs;
 use std::process::Stdio;
 
-use super::nets::{Testnets, get, kill, wait_for};
+use crate::harness::eventually;
+use crate::harness::http::get;
+use crate::harness::process::kill;
+use crate::harness::testnets::Testnets;
 
 /// The JSON output of `testnet status`.
 fn status(nets: &Testnets) -> serde_json::Value {
@@ -34,7 +37,7 @@ fn faults_are_injected_and_removed() {
     let nets = Testnets::new();
     nets.run("testnet up t -servers=3 -clients=2 -driver=mock")
         .ok();
-    let leader = wait_for("all nodes see each other", || {
+    let leader = eventually("all nodes see each other", || {
         let well = nodes_where(&nets, sees_all).len() == 5;
         nodes_where(&nets, leads).pop().filter(|_| well)
     });
@@ -48,8 +51,8 @@ fn faults_are_injected_and_removed() {
             .pop()
             .filter(|next| *next != leader)
     };
-    wait_for("another server leads", another);
-    wait_for("the old leader detects missing members", || {
+    eventually("another server leads", another);
+    eventually("the old leader detects missing members", || {
         let misses = |node: &serde_json::Value| node["Name"] == *leader && !sees_all(node);
         nodes_where(&nets, misses).pop()
     });
@@ -58,7 +61,7 @@ fn faults_are_injected_and_removed() {
     let dead = nets.run("testnet kill dead");
     assert!(dead.err.contains("is not running"), "{dead:?}");
     nets.run("testnet start dead").ok();
-    wait_for("another still leads", another);
+    eventually("another still leads", another);
     let shown = nets.run("testnet status");
     assert!(
         shown.out.contains("Injected faults:\n  isolate"),
@@ -79,7 +82,7 @@ fn faults_are_injected_and_removed() {
     );
     assert_eq!(healed.ok(), format!("Healed: isolate {leader}\n"));
     nets.run("testnet resume paused").ok();
-    wait_for("all nodes see each other again", || {
+    eventually("all nodes see each other again", || {
         let well = nets.run("testnet status").code == 0;
         (well && nodes_where(&nets, sees_all).len() == 5).then_some(())
     });
@@ -129,7 +132,7 @@ fn invalid_faults_are_errors_and_other_agents_accept_none() {
     assert!(socket.exists());
     let pid = nets.row("c1").unwrap().pop().unwrap().parse().unwrap();
     kill(pid);
-    let dead = wait_for("it is dead", || {
+    let dead = eventually("it is dead", || {
         nets.row("c1").filter(|row| row[1].starts_with("dead"))
     });
     fs::remove_file(&socket).unwrap();
@@ -137,7 +140,7 @@ fn invalid_faults_are_errors_and_other_agents_accept_none() {
     let mut command = nets.command(&format!("agent -config={}", config.display()));
     let mut by_hand = command.stdout(Stdio::null()).spawn().unwrap();
     let about = format!("http://{}/v1/agent/self", dead[2]);
-    wait_for("it responds", || get(&about));
+    eventually("it responds", || get(&about));
     assert!(!socket.exists());
     by_hand.kill().unwrap();
     by_hand.wait().unwrap();

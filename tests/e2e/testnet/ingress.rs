@@ -9,9 +9,12 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use tumen_test_support::require;
 
-use crate::agents::get_json;
-use crate::nets::{Testnets, address, kill, processes_with, wait_for};
+use crate::harness::eventually;
+use crate::harness::http::get_json;
+use crate::harness::process::{kill, processes_with};
+use crate::harness::testnets::{Testnets, address};
 
 /// The time between two requests.
 const PACE: Duration = Duration::from_millis(5);
@@ -119,6 +122,7 @@ job "web" {{
 
 #[test]
 fn no_request_fails_while_instances_are_replaced() {
+    require!(Busybox);
     let nets = Testnets::new();
     let up = nets.run("testnet up t -clients=3 -driver=raw_exec -ingress");
     let up = up.ok();
@@ -133,13 +137,13 @@ fn no_request_fails_while_instances_are_replaced() {
             .ok();
     };
     run(1);
-    wait_for("the service has a route", || {
+    eventually("the service has a route", || {
         let response = request(entry).ok()?;
         response.contains("version 1").then_some(())
     });
 
     let settled = || {
-        wait_for("the replaced instances have ended", || {
+        eventually("the replaced instances have ended", || {
             let allocs = get_json(&format!("{http}/v1/job/web/allocations"))?;
             let is_settled = |alloc: &Value| match alloc["DesiredStatus"].as_str() {
                 Some("run") => alloc["ClientStatus"] == "running",
@@ -180,7 +184,7 @@ fn no_request_fails_while_instances_are_replaced() {
     for pid in processes_with(&nets.root().join("t/c3").display().to_string()) {
         kill(pid);
     }
-    wait_for("the other machine has both instances", || {
+    eventually("the other machine has both instances", || {
         let services = get_json(&format!("{http}/v1/service/web"))?;
         let mut on_c2 = services.as_array()?.iter().filter(|s| s["NodeID"] == *c2);
         on_c2.nth(1).map(drop)

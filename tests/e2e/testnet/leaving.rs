@@ -3,15 +3,11 @@
 use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
 
-use crate::nets::{Testnets, address, get, processes_with, wait_for};
-
-/// The JSON body of a successful response.
-fn body(url: &str) -> Option<Value> {
-    let response = get(url)?;
-    serde_json::from_str(response.split_once("\r\n\r\n")?.1).ok()
-}
+use crate::harness::eventually;
+use crate::harness::http::get_json;
+use crate::harness::process::processes_with;
+use crate::harness::testnets::{Testnets, address};
 
 #[test]
 fn a_leaving_client_is_drained_and_eligible_after_its_return() {
@@ -36,13 +32,13 @@ fn a_leaving_client_is_drained_and_eligible_after_its_return() {
     fs::write(&job, text).unwrap();
     nets.run(&format!("job run -address={http} {}", job.display()))
         .ok();
-    let allocs = || body(&format!("{http}/v1/job/sleeper/allocations"));
+    let allocs = || get_json(&format!("{http}/v1/job/sleeper/allocations"));
     let first = allocs().unwrap()[0].clone();
     let host = first["NodeName"].as_str().unwrap().to_owned();
 
     let pid: i32 = nets.row(&host).unwrap().pop().unwrap().parse().unwrap();
     kill_process(Pid::from_raw(pid).unwrap(), Signal::TERM).unwrap();
-    wait_for("the agent has left", || {
+    eventually("the agent has left", || {
         // At least one instance is running at any time.
         assert!(!processes_with(&format!("sleep {mark}")).is_empty());
         (!fs::exists(format!("/proc/{pid}")).unwrap()).then_some(())
@@ -58,13 +54,13 @@ fn a_leaving_client_is_drained_and_eligible_after_its_return() {
     assert_ne!(with("running")["NodeName"], *host);
 
     let eligible = || {
-        let nodes = body(&format!("{http}/v1/nodes"))?;
+        let nodes = get_json(&format!("{http}/v1/nodes"))?;
         let node = nodes.as_array()?.iter().find(|n| n["Name"] == *host)?;
         Some(node["SchedulingEligibility"] == "eligible")
     };
     assert_eq!(eligible(), Some(false));
     nets.run(&format!("testnet restart {host}")).ok();
-    wait_for("it is eligible again", || eligible().filter(|is| *is));
+    eventually("it is eligible again", || eligible().filter(|is| *is));
 
     // The command `node drain` also moves the instance.
     let id = with("running")["NodeID"].as_str().unwrap().to_owned();

@@ -1,9 +1,10 @@
 //! Sends requests to several servers, and repeats failed ones.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+
+use crate::harness::http::{Request, Response};
 
 /// Timeout of a request. Servers wait up to 5 s for an election.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -20,50 +21,11 @@ impl Drop for StopGuard<'_> {
     }
 }
 
-/// A response: status, index and the complete text.
-#[derive(Debug)]
-pub struct Response {
-    pub status: u16,
-    pub index: u64,
-    pub text: String,
-}
-
 /// Sends a request on a new connection.
 pub fn send(server: SocketAddr, method: &str, path: &str, body: &str) -> std::io::Result<Response> {
-    send_with_timeout(REQUEST_TIMEOUT, server, method, path, body)
-}
-
-/// Like [`send`], with a different timeout.
-pub fn send_with_timeout(
-    timeout: Duration,
-    server: SocketAddr,
-    method: &str,
-    path: &str,
-    body: &str,
-) -> std::io::Result<Response> {
-    let mut stream = TcpStream::connect(server)?;
-    stream.set_read_timeout(Some(timeout))?;
-    let length = body.len();
-    write!(
-        stream,
-        "{method} {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\
-         Content-Length: {length}\r\n\r\n{body}"
-    )?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text)?;
-    let cut_off = || std::io::Error::other(format!("incomplete response: {text}"));
-    let (head, _) = text.split_once("\r\n\r\n").ok_or_else(cut_off)?;
-    let status = head.split(' ').nth(1).and_then(|s| s.parse().ok());
-    let index = head.lines().find_map(|line| {
-        let (name, value) = line.split_once(": ")?;
-        let ours = name.eq_ignore_ascii_case("x-nomad-index");
-        ours.then(|| value.parse().ok())?
-    });
-    Ok(Response {
-        status: status.ok_or_else(cut_off)?,
-        index: index.unwrap_or(0),
-        text,
-    })
+    Request::new(server, method, path)
+        .timeout(REQUEST_TIMEOUT)
+        .send(body)
 }
 
 /// Registers a job without instances.

@@ -1,23 +1,6 @@
 //! Tests local testnets and the demo with the built program and real processes on loopback
 //! addresses.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    reason = "a test that panics fails"
-)]
-
-use std::fs;
-use std::io::{BufRead, BufReader};
-use std::net::{SocketAddr, TcpListener};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc;
-use std::time::Duration;
-
-use rustix::process::{Pid, Signal, kill_process};
-
-mod agents;
 mod containers;
 mod disk;
 mod faults;
@@ -25,10 +8,7 @@ mod ingress;
 mod leaving;
 mod load;
 mod lost_data;
-mod nets;
 mod operations;
-#[path = "../common/ports.rs"]
-mod ports;
 mod reads;
 mod released_data;
 mod scenarios;
@@ -38,7 +18,42 @@ mod upgrade;
 mod variables;
 mod why;
 
-use nets::{Testnets, address, get, kill, processes_with, wait_for};
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tumen_test_support::{released, require};
+
+use crate::harness::http::get;
+use crate::harness::process::{kill, processes_with};
+use crate::harness::testnets::{Testnets, address};
+use crate::harness::{Agent, Role, TUMEN, eventually};
+
+/// The configuration of a client with one driver that knows only the RPC address of its server.
+fn client_of(server: &Agent, driver: &str) -> String {
+    format!(
+        "client {{\n enabled = true\n servers = [\"{}\"]\n \
+         options = {{ \"driver.allowlist\" = \"{driver}\" }}\n}}\n",
+        server.rpc
+    )
+}
+
+/// Unpacks the program of a release into a directory.
+fn released_program(commit: &str, dir: &Path) -> PathBuf {
+    let program = dir.join(format!("tumen-{commit}"));
+    // Written by another process: a child of this one could inherit the open file, which would keep
+    // the program from being run.
+    let mut unpack = Command::new("sh");
+    unpack.args(["-ec", "gzip -dc \"$0\" >\"$1\"; chmod +x \"$1\""]);
+    unpack.arg(released(commit).join("tumen.gz")).arg(&program);
+    assert!(unpack.status().unwrap().success());
+    program
+}
 
 #[test]
 fn nodes_are_added_removed_killed_and_restarted() {
@@ -82,7 +97,7 @@ fn nodes_are_added_removed_killed_and_restarted() {
     let run = format!("job run -address={http} -detach {}", job.display());
     nets.run(&run).ok();
     let sleepers = || processes_with(&format!("sleep {mark}"));
-    wait_for("two tasks run", || (sleepers().len() == 2).then_some(()));
+    eventually("two tasks run", || (sleepers().len() == 2).then_some(()));
 
     assert!(nets.run("testnet add").ok().contains("Node c3 is ready"));
     assert_eq!(nets.row("c3").unwrap()[1], "ready");
@@ -101,7 +116,7 @@ fn nodes_are_added_removed_killed_and_restarted() {
 
     let pid: i32 = nets.row("c2").unwrap().pop().unwrap().parse().unwrap();
     kill(pid);
-    let dead = wait_for("the status shows that c2 is dead", || {
+    let dead = eventually("the status shows that c2 is dead", || {
         nets.row("c2").filter(|row| row[1].starts_with("dead"))
     });
     assert_eq!(dead[1], format!("dead: process {pid} is gone"));
@@ -144,6 +159,7 @@ fn nodes_are_added_removed_killed_and_restarted() {
 /// namespace.
 #[test]
 fn a_testnet_starts_in_a_separate_pid_namespace() {
+    require!(Namespaces);
     let nets = Testnets::new();
     let both = "\"$0\" testnet up pod -data-dir=\"$1\" && \"$0\" testnet down pod -data-dir=\"$1\"";
     let output = Command::new("unshare")
@@ -162,18 +178,18 @@ fn a_testnet_starts_in_a_separate_pid_namespace() {
 /// The same without a session of its own.
 #[test]
 fn an_agent_starts_in_a_separate_pid_namespace() {
-    let dir = tempfile::tempdir().unwrap();
-    let [http, rpc, serf] = ports::free_ports();
-    let config = format!(
-        "ports {{\n http = {http}\n rpc = {rpc}\n serf = {serf}\n}}\nserver {{\n enabled = true\n}}\n"
-    );
-    let mut command = Command::new("unshare");
-    command.args(["--pid", "--fork", "--kill-child", "--mount-proc"]);
-    command.arg(env!("CARGO_BIN_EXE_tumen"));
-    let _agent = agents::Agent::start_with(command, dir.path(), "server", &config);
-    wait_for("the agent responds", || {
-        agents::get_json(&format!("http://127.0.0.1:{http}/v1/agent/self"))
-    });
+    require!(Namespaces);
+    let unshare = [
+        "unshare",
+        "--pid",
+        "--fork",
+        "--kill-child",
+        "--mount-proc",
+        TUMEN,
+    ];
+    let mut agent = Agent::new(Role::Server).with_program(&unshare);
+    agent.start("");
+    agent.await_leader();
 }
 
 #[test]
@@ -198,7 +214,7 @@ fn names_are_unique_and_partly_started_testnets_are_removed() {
     let mut command = nets.command("testnet up early -clients=1 -driver=mock");
     let mut early = command.stdout(Stdio::null()).spawn().unwrap();
     let record = nets.root().join("early/testnet.json");
-    wait_for("the record exists", || record.exists().then_some(()));
+    eventually("the record exists", || record.exists().then_some(()));
     let pid = Pid::from_raw(i32::try_from(early.id()).unwrap()).unwrap();
     kill_process(pid, Signal::INT).unwrap();
     assert_eq!(early.wait().unwrap().code(), Some(130));
@@ -224,7 +240,7 @@ fn kill_while_starting(nets: &Testnets) -> bool {
     let mut command = nets.command("testnet up half -clients=1 -driver=mock");
     let mut killed = command.stdout(Stdio::null()).spawn().unwrap();
     let record = nets.root().join("half/testnet.json");
-    wait_for("the record exists", || record.exists().then_some(()));
+    eventually("the record exists", || record.exists().then_some(()));
     killed.kill().unwrap();
     killed.wait().unwrap();
     fs::read_to_string(&record)
@@ -320,10 +336,7 @@ fn the_demo_serves_its_pages_and_is_removed() {
 
 #[test]
 fn the_demo_runs_in_containers() {
-    if !Path::new("/var/run/docker.sock").exists() {
-        eprintln!("skipped: no Docker engine");
-        return;
-    }
+    require!(Docker);
     run_demo("docker");
 }
 

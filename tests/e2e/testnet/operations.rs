@@ -4,7 +4,10 @@
 use std::fs;
 use std::process::Stdio;
 
-use super::nets::{Testnets, address, get, kill, wait_for};
+use crate::harness::eventually;
+use crate::harness::http::get;
+use crate::harness::process::kill;
+use crate::harness::testnets::{Testnets, address};
 
 /// Writes the file of a job that runs until it is stopped.
 fn job(nets: &Testnets, name: &str) -> String {
@@ -46,7 +49,7 @@ fn snapshots_are_restored_and_a_lost_quorum_is_recovered() {
             .ok()
     };
     run(&any, "kept");
-    wait_for("the job runs", || runs(&any, "kept").then_some(()));
+    eventually("the job runs", || runs(&any, "kept").then_some(()));
 
     // Save a snapshot, change the state, and restore it.
     let file = nets.dir.path().join("cluster.snap").display().to_string();
@@ -67,7 +70,7 @@ fn snapshots_are_restored_and_a_lost_quorum_is_recovered() {
     nets.run(&format!("job stop -address={any} -detach -purge kept"))
         .ok();
     run(&any, "late");
-    wait_for("the later job runs", || runs(&any, "late").then_some(()));
+    eventually("the later job runs", || runs(&any, "late").then_some(()));
     let broken = format!("{file}.broken");
     let bytes = fs::read(&file).unwrap();
     fs::write(&broken, &bytes[..bytes.len() / 2]).unwrap();
@@ -82,7 +85,7 @@ fn snapshots_are_restored_and_a_lost_quorum_is_recovered() {
     let restored = nets.run(&format!("operator snapshot restore -address={any} {file}"));
     assert_eq!(restored.ok(), "Snapshot Restored\n");
     for server in &servers {
-        wait_for("every server shows the saved job as running", || {
+        eventually("every server shows the saved job as running", || {
             let jobs = get(&format!("{server}/v1/jobs?stale"))?;
             (runs(server, "kept") && !jobs.contains("\"late\"")).then_some(())
         });
@@ -95,7 +98,7 @@ fn snapshots_are_restored_and_a_lost_quorum_is_recovered() {
     assert!(busy.err.contains("is used by another process"), "{busy:?}");
     for server in ["s1", "s2", "s3"] {
         kill(pid(&nets, server));
-        wait_for("it is dead", || {
+        eventually("it is dead", || {
             nets.row(server).filter(|row| row[1].starts_with("dead"))
         });
     }
@@ -105,7 +108,7 @@ fn snapshots_are_restored_and_a_lost_quorum_is_recovered() {
     let survivor = &servers[2];
     run(survivor, "after");
     for name in ["kept", "after"] {
-        wait_for("old and new jobs run", || {
+        eventually("old and new jobs run", || {
             runs(survivor, name).then_some(())
         });
     }
@@ -120,7 +123,7 @@ fn snapshots_are_restored_and_a_lost_quorum_is_recovered() {
         .stderr(Stdio::from(output))
         .spawn()
         .unwrap();
-    wait_for("it reports that it was left out", || {
+    eventually("it reports that it was left out", || {
         let text = fs::read_to_string(&log).unwrap();
         text.contains("recovered by hand without this server")
             .then_some(())
@@ -129,7 +132,7 @@ fn snapshots_are_restored_and_a_lost_quorum_is_recovered() {
     assert!(health.ok().starts_with("Healthy: false"));
     old.kill().unwrap();
     old.wait().unwrap();
-    wait_for("the survivor marks it as failed", || {
+    eventually("the survivor marks it as failed", || {
         let members = nets.run(&format!("server members -address={survivor}"));
         let failed = |line: &&str| line.starts_with("s1.") && line.contains("failed");
         members.out.lines().find(failed).map(drop)
@@ -137,7 +140,7 @@ fn snapshots_are_restored_and_a_lost_quorum_is_recovered() {
     let raft = data("s1").join("server/raft");
     fs::rename(&raft, raft.with_file_name("raft-old")).unwrap();
     nets.run("testnet restart s1").ok();
-    wait_for("it votes as a new server", || {
+    eventually("it votes as a new server", || {
         let peers = nets.run(&format!("operator raft list-peers -address={survivor}"));
         let votes = |line: &&str| line.starts_with("s1.") && line.contains("true");
         peers.out.lines().find(votes).map(drop)

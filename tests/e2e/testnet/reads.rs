@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::load::{REQUEST_TIMEOUT, Response, register, retry, send};
-use super::nets::wait_for;
+use super::load::{REQUEST_TIMEOUT, register, retry, send};
 use super::servers::Cluster;
+use crate::harness::eventually;
+use crate::harness::http::Response;
 
 /// Number of requests to the paused leader.
 const CLIENTS: usize = 20;
@@ -31,24 +32,17 @@ impl Drop for Paused {
     }
 }
 
-fn header<'a>(text: &'a str, name: &str) -> &'a str {
-    let lines = text.lines().filter_map(|line| line.split_once(": "));
-    let mut found = lines.filter(|(key, _)| key.eq_ignore_ascii_case(name));
-    found
-        .next()
-        .unwrap_or_else(|| panic!("no {name}: {text}"))
-        .1
-}
-
 /// `X-Nomad-LastContact` of a response, in milliseconds.
 fn contact(response: &Response) -> u64 {
-    header(&response.text, "x-nomad-lastcontact")
+    response
+        .header("x-nomad-lastcontact")
+        .unwrap()
         .parse()
         .unwrap()
 }
 
 fn leader(cluster: &Cluster) -> usize {
-    let name = wait_for("a leader", || cluster.leader());
+    let name = eventually("a leader", || cluster.leader());
     name[1..].parse::<usize>().unwrap() - 1
 }
 
@@ -94,10 +88,10 @@ fn an_isolated_server_only_serves_stale_reads() {
     let alone = (leader(&cluster) + 1) % 3;
     let server = cluster.http[alone];
     let stale = || send(server, "GET", "/v1/job/before?stale", "").unwrap();
-    let known = wait_for("the follower has the job", || {
+    let known = eventually("the follower has the job", || {
         Some(stale()).filter(|response| response.status == 200)
     });
-    assert_eq!(header(&known.text, "x-nomad-knownleader"), "true");
+    assert_eq!(known.header("x-nomad-knownleader").unwrap(), "true");
     assert!(contact(&known) < 2000, "{known:?}");
 
     let paused: Vec<Paused> = (0..3)
@@ -106,9 +100,9 @@ fn an_isolated_server_only_serves_stale_reads() {
         .collect();
     let refused = send(server, "GET", "/v1/job/before", "").unwrap();
     assert_eq!(refused.status, 500, "{refused:?}");
-    let leaderless = wait_for("it no longer knows a leader", || {
+    let leaderless = eventually("it no longer knows a leader", || {
         let response = stale();
-        let leaderless = header(&response.text, "x-nomad-knownleader") == "false";
+        let leaderless = response.header("x-nomad-knownleader").unwrap() == "false";
         leaderless.then_some(response)
     });
     assert_eq!(leaderless.status, 200, "{leaderless:?}");

@@ -1,88 +1,104 @@
 //! Opens the data directories that released versions have left.
 
-use std::path::{Path, PathBuf};
+use std::fs;
 use std::process::Command;
 
 use serde_json::{Map, Value};
 use tempfile::TempDir;
+use tumen_test_support::{RELEASES, released, require};
 
-use crate::agents::{Agent, get_json};
-use crate::nets::{get, wait_for};
-use crate::ports::free_ports;
+use super::{client_of, released_program};
+use crate::harness::{Agent, Role, eventually};
 
 /// What a restart changes: the log index of the newest change, and the contact to the leader.
 const CHANGING: &[&str] = &["Index", "KnownLeader", "LastContact"];
 
-/// `TUMEN_RELEASED` names a directory with archives of data directories, each with what its API
-/// answered by path.
-#[test]
-fn data_of_released_versions_is_opened_whole() {
-    let Some(released) = std::env::var_os("TUMEN_RELEASED").map(PathBuf::from) else {
-        eprintln!("skipped: TUMEN_RELEASED is not set");
-        return;
-    };
-    for name in ["server-log", "client"] {
-        compare(&released, name);
+/// The data directories of a server with ACLs, and its management token.
+const WITH_ACL: &str = "server-access";
+const MANAGEMENT_TOKEN: &str = "00000000-0000-4000-8000-000000000001";
+
+/// The archives of data directories that a release has left.
+fn archives(release: &str) -> &'static [&'static str] {
+    match release {
+        "8a3ccab" => &["server-log", "client"],
+        _ => &["server-log", "client", WITH_ACL],
     }
 }
 
-/// A snapshot that the released version makes of its data is restored by this build.
+#[test]
+fn data_of_released_versions_is_opened_whole() {
+    require!(Released);
+    for release in RELEASES {
+        for name in archives(release) {
+            println!("{name} of {release}");
+            compare(release, name);
+        }
+    }
+}
+
+/// A snapshot that a released version makes of its data is restored by this build.
 #[test]
 fn a_snapshot_of_a_released_version_is_restored_whole() {
-    let variables = ["TUMEN_RELEASED", "TUMEN_OLD"].map(std::env::var_os);
-    let [Some(released), Some(old)] = variables.map(|value| value.map(PathBuf::from)) else {
-        eprintln!("skipped: TUMEN_RELEASED and TUMEN_OLD are not both set");
-        return;
-    };
-    let data = Released::unpack(&released, "server-log");
-    let dir = data.dir.path();
-    let snapshot = dir.join("state.snap").display().to_string();
-    let operator = |action: &str, http: u16| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tumen"));
-        command.args(["operator", "snapshot", action, &snapshot]);
-        command.env("NOMAD_ADDR", format!("http://127.0.0.1:{http}"));
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-    };
-    let (http, _, config) = server_config();
-    let server = Agent::start_with(Command::new(&old), dir, "server", &config);
-    wait_for_leader(http);
-    operator("save", http);
-    drop(server);
+    require!(Released);
+    for release in RELEASES {
+        println!("from {release}");
+        let data = Released::unpack(release, "server-log");
+        let snapshot = data.dir.path().join("state.snap").display().to_string();
+        let program = released_program(release, data.dir.path());
+        let old = data.start_server(Agent::new(Role::Server).with_program(&[program]));
+        old.ok(&["operator", "snapshot", "save", &snapshot]);
+        drop(old);
 
-    let (http, _, config) = server_config();
-    let _server = Agent::start(dir, "restored", &config);
-    wait_for_leader(http);
-    operator("restore", http);
-    for (path, expected) in data.of_server() {
-        let actual = get_json(&format!("http://127.0.0.1:{http}{path}"));
-        let actual = actual.unwrap_or_else(|| panic!("no answer to {path}"));
-        data.check_objects(path, expected, &actual);
+        let mut new = Agent::started(Role::Server, "");
+        new.await_leader();
+        new.ok(&["operator", "snapshot", "restore", &snapshot]);
+        for (path, expected) in data.of_server() {
+            data.check_objects(path, expected, &new.api(path));
+        }
     }
 }
 
 /// What a released version left: data directories, and what its API answered by path.
 struct Released {
     dir: TempDir,
+    has_acl: bool,
     answers: Map<String, Value>,
     /// Values that are contained in several answers.
     shared: Vec<Value>,
 }
 
 impl Released {
-    fn unpack(released: &Path, name: &str) -> Self {
+    fn unpack(release: &str, name: &str) -> Self {
+        let released = released(release).join("data");
         let dir = tempfile::tempdir().unwrap();
         let archive = released.join(format!("{name}.tar.gz"));
         let mut unpack = Command::new("tar");
-        unpack.arg("-xzf").arg(archive).arg("-C").arg(dir.path());
+        unpack
+            .args(["--no-same-owner", "-xzf"])
+            .arg(archive)
+            .arg("-C")
+            .arg(dir.path());
         assert!(unpack.status().unwrap().success());
-        let text = std::fs::read(released.join(format!("{name}.json"))).unwrap();
+        let text = fs::read(released.join(format!("{name}.json"))).unwrap();
         let recorded: Value = serde_json::from_slice(&text).unwrap();
         Self {
             dir,
+            has_acl: name == WITH_ACL,
             answers: recorded["answers"].as_object().unwrap().clone(),
             shared: recorded["shared"].as_array().unwrap().clone(),
         }
+    }
+
+    /// Starts a server with the release's data directory, and waits until it leads.
+    fn start_server(&self, mut server: Agent) -> Agent {
+        fs::rename(self.dir.path().join("server"), server.path("data")).unwrap();
+        server.name = "server".to_owned();
+        server.start(&format!("acl {{\n enabled = {}\n}}", self.has_acl));
+        if self.has_acl {
+            server.use_token(MANAGEMENT_TOKEN);
+        }
+        eventually("the server leads", || server.try_api("/v1/jobs"));
+        server
     }
 
     /// The answers of the server.
@@ -122,38 +138,32 @@ impl Released {
         }
     }
 
-    /// The answers of the server with this http port to the same requests. `None` if its leader has
+    /// The answers of a server to the same requests. `None` if its leader has
     /// already noticed that the release's clients do not run, which changes them.
-    fn read_server(&self, http: u16) -> Option<Vec<Value>> {
-        let read = |path: &str| {
-            let answer = get_json(&format!("http://127.0.0.1:{http}{path}"));
-            answer.unwrap_or_else(|| panic!("no answer to {path}"))
-        };
-        let answers = self.of_server().map(|(path, _)| read(path)).collect();
-        let nodes = read("/v1/nodes");
+    fn read_server(&self, server: &Agent) -> Option<Vec<Value>> {
+        let answers = self.of_server().map(|(path, _)| server.api(path)).collect();
+        let nodes = server.api("/v1/nodes");
         let mut nodes = nodes.as_array().unwrap().iter();
         nodes
             .all(|node| node["Status"] != "disconnected")
             .then_some(answers)
     }
 
-    /// Compares the answers of the client with this http port.
-    fn check_client(&self, http: u16) {
+    /// Compares the answers of a client.
+    fn check_client(&self, client: &Agent) {
         for (path, expected) in &self.answers {
             let Some(path) = path.strip_prefix("client ") else {
                 continue;
             };
-            let response = wait_for("the client answers", || {
-                get(&format!("http://127.0.0.1:{http}{path}"))
+            let text = eventually("the client answers", || {
+                client.request("GET", path, "").ok()?.ok()
             });
-            let text = response.split_once("\r\n\r\n").unwrap().1;
             match expected {
-                // Logs are sent in chunks.
                 Value::String(log) => assert!(text.contains(log), "{path}: {text}"),
                 _ => check(
                     path,
                     expected,
-                    &serde_json::from_str(text).unwrap(),
+                    &serde_json::from_str(&text).unwrap(),
                     &self.shared,
                 ),
             }
@@ -161,48 +171,27 @@ impl Released {
     }
 }
 
-/// The http and rpc ports of a single server, and its configuration.
-fn server_config() -> (u16, u16, String) {
-    let [http, rpc, serf] = free_ports();
-    let config = format!(
-        "ports {{\n http = {http}\n rpc = {rpc}\n serf = {serf}\n}}\n\
-         server {{\n enabled = true\n bootstrap_expect = 1\n}}\n"
-    );
-    (http, rpc, config)
-}
-
-fn wait_for_leader(http: u16) {
-    wait_for("the server leads", || {
-        get_json(&format!("http://127.0.0.1:{http}/v1/jobs"))
-    });
-}
-
 /// Starts a server and a client with copies of their data, and compares what they answer with what
 /// the release did.
-fn compare(released: &Path, name: &str) {
+fn compare(release: &str, name: &str) {
     let started = (0..20).find_map(|_| {
-        let data = Released::unpack(released, name);
-        let (http, rpc, config) = server_config();
-        let server = Agent::start(data.dir.path(), "server", &config);
-        wait_for_leader(http);
-        let answers = data.read_server(http)?;
-        Some((data, server, rpc, answers))
+        let data = Released::unpack(release, name);
+        let server = data.start_server(Agent::new(Role::Server));
+        let answers = data.read_server(&server)?;
+        Some((data, server, answers))
     });
-    let (data, _server, rpc, answers) = started.expect("a server that answers in time");
+    let (data, server, answers) = started.expect("a server that answers in time");
     for ((path, expected), actual) in data.of_server().zip(&answers) {
         check(path, expected, actual, &data.shared);
     }
-    if data.dir.path().join("client").exists() {
-        let [http, own_rpc, serf] = free_ports();
+    let of_client = data.dir.path().join("client");
+    if of_client.exists() {
+        let mut client = Agent::new(Role::Unset);
+        fs::rename(of_client, client.path("data")).unwrap();
+        let meta = "client {\n meta {\n fixed = \"from the file\"\n rack = \"r1\"\n }\n}";
         // Without the driver `raw_exec`, so that no process is started.
-        let config = format!(
-            "ports {{\n http = {http}\n rpc = {own_rpc}\n serf = {serf}\n}}\n\
-             client {{\n enabled = true\n servers = [\"127.0.0.1:{rpc}\"]\n \
-             meta {{\n fixed = \"from the file\"\n rack = \"r1\"\n }}\n \
-             options = {{ \"driver.allowlist\" = \"mock_driver\" }}\n}}\n"
-        );
-        let _client = Agent::start(data.dir.path(), "client", &config);
-        data.check_client(http);
+        client.start(&(client_of(&server, "mock_driver") + meta));
+        data.check_client(&client);
     }
     println!("{name}: {} answers are the same", data.answers.len());
 }

@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 
-use super::nets::Testnets;
+use tumen_test_support::{require, root};
 
-const DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testnet/scenarios");
+use crate::harness::testnets::Testnets;
+
+const DIR: &str = "testnet/scenarios";
 
 fn run_scenario(name: &str, driver: &str) {
     let nets = Testnets::new();
     let ran = nets.run(&format!(
-        "testnet run {DIR}/{name}.hcl -driver={driver} -seed=7"
+        "testnet run {}/{name}.hcl -driver={driver} -seed=7",
+        root().join(DIR).display()
     ));
     println!("{}", ran.out);
     if ran.code != 0 {
@@ -66,7 +68,7 @@ const OVERLOAD: &str = "overload";
 
 #[test]
 fn each_scenario_has_a_test() {
-    let files = fs::read_dir(DIR)
+    let files = fs::read_dir(root().join(DIR))
         .unwrap()
         .map(|entry| entry.unwrap().path());
     let names = files.map(|file| file.file_stem().unwrap().to_str().unwrap().to_owned());
@@ -78,10 +80,7 @@ fn each_scenario_has_a_test() {
 #[test]
 fn tasks_of_real_drivers_never_run_twice() {
     run_scenario("client-kill", "raw_exec");
-    if !Path::new("/var/run/docker.sock").exists() {
-        eprintln!("skipped: no Docker engine");
-        return;
-    }
+    require!(Docker);
     run_scenario("client-kill", "docker");
     run_scenario("rolling-restart", "docker");
 }

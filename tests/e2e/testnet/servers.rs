@@ -8,7 +8,10 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use super::load::{REQUEST_TIMEOUT, StopGuard, register};
-use super::nets::{Testnets, get, kill, processes_with, wait_for};
+use crate::harness::eventually;
+use crate::harness::http::get;
+use crate::harness::process::{kill, processes_with};
+use crate::harness::testnets::Testnets;
 
 /// Number of writers, and the pause between two writes. Together they send about 50 requests per
 /// second, including those to dead servers.
@@ -100,7 +103,7 @@ impl Tasks {
         let (http, job) = (cluster.http[0], job.display());
         let run = format!("job run -address=http://{http} -detach {job}");
         cluster.nets.run(&run).ok();
-        let pids = wait_for("four tasks run", || {
+        let pids = eventually("four tasks run", || {
             Some(sleepers(&time)).filter(|pids| pids.len() == 4)
         });
         Self {
@@ -162,7 +165,7 @@ fn acknowledged_writes_survive_killed_servers() {
             scope.spawn(move || writer(number, servers, stop, &sender));
         }
         for n in 0..kills(6) {
-            let leader = wait_for("a leader", || cluster.leader());
+            let leader = eventually("a leader", || cluster.leader());
             let victim = match n % 2 {
                 0 => leader,
                 _ => format!("s{}", n / 2 % 3 + 1),
@@ -196,7 +199,7 @@ fn acknowledged_writes_survive_killed_servers() {
     );
 
     for server in 0..3 {
-        wait_for("every acknowledged job on every server", || {
+        eventually("every acknowledged job on every server", || {
             let jobs = cluster.jobs(server)?;
             let ids = jobs
                 .split("\"ID\":\"")

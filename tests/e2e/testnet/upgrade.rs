@@ -1,16 +1,18 @@
-//! Tests a rolling upgrade of all agents under reads and writes: from the release at `TUMEN_OLD`,
-//! or from this build to itself.
+//! Tests a rolling upgrade of all agents under reads and writes, from each release.
 
-use std::env;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use tumen_test_support::{RELEASES, require};
+
 use super::load::{StopGuard, register, retry, send};
-use super::nets::{Testnets, wait_for};
+use super::released_program;
 use super::servers::{Cluster, Tasks};
+use crate::harness::testnets::Testnets;
+use crate::harness::{TUMEN, eventually};
 
 /// Number of clients of each kind, and the pause between two writes.
 const CLIENTS: usize = 3;
@@ -58,8 +60,9 @@ fn watcher(number: usize, servers: &[SocketAddr], stop: &AtomicBool) -> Results 
         let path = format!("/v1/jobs?index={index}&wait=2s{stale}");
         let (response, repeated) = retry(servers, number + n, |to| send(to, "GET", &path, ""));
         assert_eq!(response.status, 200, "{response:?}");
-        assert!(response.index >= index, "{} after {index}", response.index);
-        index = response.index;
+        let next = response.header("X-Nomad-Index").unwrap().parse().unwrap();
+        assert!(next >= index, "{next} after {index}");
+        index = next;
         seen.repeated += repeated;
     }
     seen
@@ -67,11 +70,10 @@ fn watcher(number: usize, servers: &[SocketAddr], stop: &AtomicBool) -> Results 
 
 /// Upgrades the nodes in this order, under load. The first server is set back in between, which is
 /// possible until the last one is upgraded.
-fn upgrade_all(order: [&str; 5]) {
-    let new = PathBuf::from(env!("CARGO_BIN_EXE_tumen"));
+fn upgrade_all(release: &str, order: [&str; 5]) {
+    let new = PathBuf::from(TUMEN);
     let mut nets = Testnets::new();
-    let old = nets.dir.path().join("tumen-old");
-    fs::copy(env::var_os("TUMEN_OLD").unwrap_or(new.clone().into()), &old).unwrap();
+    let old = released_program(release, nets.dir.path());
     nets.program = old.clone();
     let mut cluster = Cluster::up_with(nets, "-clients=2 -driver=raw_exec,mock");
     let tasks = Tasks::run(&cluster);
@@ -104,7 +106,7 @@ fn upgrade_all(order: [&str; 5]) {
 
     tasks.check();
     for server in 0..3 {
-        wait_for("every job on every server", || {
+        eventually("every job on every server", || {
             let there = cluster.jobs(server)?;
             let there = |name: &&String| there.contains(&format!("\"ID\":\"{name}\""));
             jobs.iter().all(there).then_some(())
@@ -115,12 +117,20 @@ fn upgrade_all(order: [&str; 5]) {
 
 #[test]
 fn an_upgrade_of_the_servers_first_affects_neither_requests_nor_tasks() {
-    upgrade_all(["s1", "s2", "s3", "c1", "c2"]);
+    require!(Released);
+    for release in RELEASES {
+        println!("from {release}");
+        upgrade_all(release, ["s1", "s2", "s3", "c1", "c2"]);
+    }
 }
 
 #[test]
 fn an_upgrade_of_the_clients_first_affects_neither_requests_nor_tasks() {
-    upgrade_all(["c1", "c2", "s3", "s2", "s1"]);
+    require!(Released);
+    for release in RELEASES {
+        println!("from {release}");
+        upgrade_all(release, ["c1", "c2", "s3", "s2", "s1"]);
+    }
 }
 
 /// Restarts a node with another program, as `docs/operations.md` describes.
@@ -130,7 +140,7 @@ fn restart(cluster: &mut Cluster, node: &str, program: &Path) {
     let row = cluster.nets.row(node).unwrap();
     let runs = fs::read_link(format!("/proc/{}/exe", row.last().unwrap())).unwrap();
     assert_eq!(runs, program.canonicalize().unwrap());
-    wait_for("all servers are healthy", || {
+    eventually("all servers are healthy", || {
         let command = format!(
             "operator autopilot health -address=http://{}",
             cluster.http[0]

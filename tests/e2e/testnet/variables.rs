@@ -5,8 +5,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
-use super::nets::{Testnets, wait_for};
 use super::servers::Cluster;
+use crate::harness::eventually;
+use crate::harness::testnets::{Testnets, address};
 
 /// The root keys of a server.
 fn keys(nets: &Testnets, net: &str, server: &str) -> Vec<PathBuf> {
@@ -41,12 +42,12 @@ fn every_server_can_decrypt_variables() {
         "operator root keyring rotate -address={any} -now -full"
     ));
     assert!(rotated.ok().contains("active"));
-    wait_for("everything is encrypted again", || {
+    eventually("everything is encrypted again", || {
         let keys = nets.run(&format!("operator root keyring list -address={any}"));
         (keys.out.contains("inactive") && !keys.out.contains("rekeying")).then_some(())
     });
     for server in ["s1", "s2", "s3"] {
-        let keys = wait_for("each server has both keys", || {
+        let keys = eventually("each server has both keys", || {
             Some(keys(nets, "t", server)).filter(|keys| keys.len() == 2)
         });
         let mode = fs::metadata(&keys[0]).unwrap().permissions().mode();
@@ -56,7 +57,7 @@ fn every_server_can_decrypt_variables() {
     let leader = cluster.leader().unwrap();
     cluster.kill(&leader);
     for n in (0..3).filter(|n| format!("s{}", n + 1) != leader) {
-        wait_for("the others can decrypt it", || {
+        eventually("the others can decrypt it", || {
             let got = nets.run(&format!(
                 "var get -address={} -item=password app/db",
                 url(n)
@@ -76,7 +77,7 @@ fn a_restored_snapshot_needs_its_root_key() {
         ))
         .ok();
         let env = nets.run(&format!("testnet env {name}")).ok();
-        super::nets::address(&env)
+        address(&env)
     };
     let (old, new) = (start("old"), start("new"));
     let file = nets.dir.path().join("vars.snap").display().to_string();
@@ -102,7 +103,7 @@ fn a_restored_snapshot_needs_its_root_key() {
 
     let target = keys(&nets, "new", "s1").pop().unwrap();
     fs::copy(&key, target.with_file_name(key.file_name().unwrap())).unwrap();
-    wait_for("the copied key is found", || {
+    eventually("the copied key is found", || {
         (nets.run(&get).out == "s3cret").then_some(())
     });
 

@@ -3,9 +3,10 @@
 use std::fs;
 
 use regex::Regex;
+use tumen_test_support::{free_ports, root};
 
-use super::nets::{Testnets, address, wait_for};
-use crate::ports::free_ports;
+use crate::harness::eventually;
+use crate::harness::testnets::{Testnets, address};
 
 /// The commands on a page, with the output shown there.
 fn shown(page: &str) -> Vec<(&str, &str)> {
@@ -48,7 +49,7 @@ fn the_output_in_the_docs_matches() {
     };
     let network = format!("network {{\n port \"http\" {{\n static = {port}\n }}\n }}");
     run("old-shop", &network, "exec sleep 600");
-    wait_for("the port is taken", || {
+    eventually("the port is taken", || {
         let status = nets.run(&format!("job status -address={http} old-shop"));
         status.out.contains("running").then_some(())
     });
@@ -57,23 +58,15 @@ fn the_output_in_the_docs_matches() {
     // The delay is longer than the test.
     run("loop", "restart {\n delay = \"10m\"\n }", fails);
 
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/why.md");
+    let path = root().join("docs/why.md");
     let page = fs::read_to_string(path).unwrap();
     let shown = shown(&page);
     assert_eq!(shown.len(), 3, "{shown:?}");
     for (command, text) in shown {
-        let mut output = String::new();
-        let deadline = std::time::Instant::now() + super::nets::LIMIT;
-        while normalize(&output) != normalize(text) && std::time::Instant::now() < deadline {
-            let command = command.replacen("why", &format!("why -address={http}"), 1);
-            output = nets.run(&command).ok();
-            std::thread::sleep(std::time::Duration::from_millis(100));
-        }
-        assert_eq!(
-            normalize(&output),
-            normalize(text),
-            "`{command}` prints:\n{output}"
-        );
+        let command = command.replacen("why", &format!("why -address={http}"), 1);
+        eventually(&format!("`{command}` prints:\n{text}"), || {
+            (normalize(&nets.run(&command).ok()) == normalize(text)).then_some(())
+        });
     }
     nets.run("testnet down docs").ok();
 }

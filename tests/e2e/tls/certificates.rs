@@ -1,16 +1,18 @@
 //! Makes certificates with `tumen tls`.
 
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::path::PathBuf;
+use std::process::Output;
 
-/// A directory with the certificates of one authority.
+use crate::harness::{Agent, User};
+
+/// A directory with the certificates of one CA.
 pub struct Certificates {
     dir: tempfile::TempDir,
 }
 
 impl Certificates {
-    /// Makes an authority, and a certificate for each role.
+    /// Makes a CA, and a certificate for each role.
     pub fn new() -> Self {
         let made = Self {
             dir: tempfile::tempdir().unwrap(),
@@ -31,26 +33,35 @@ impl Certificates {
         ["", "-key"].map(|end| self.path(&format!("global-{role}-nomad{end}.pem")))
     }
 
-    pub fn authority(&self) -> PathBuf {
+    pub fn ca(&self) -> PathBuf {
         self.path("nomad-agent-ca.pem")
     }
 
     pub fn run(&self, args: &[&str]) -> Output {
-        run(self.dir.path(), args)
+        User::in_dir(self.dir.path()).run(args)
     }
 
     fn ok(&self, args: &[&str]) -> String {
-        let ran = self.run(args);
-        let err = String::from_utf8_lossy(&ran.stderr);
-        assert!(ran.status.success(), "{args:?}: {err}");
-        String::from_utf8(ran.stdout).unwrap()
+        User::in_dir(self.dir.path()).ok(args)
     }
-}
 
-fn run(dir: &Path, args: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tumen"));
-    command.args(args).current_dir(dir).stdin(Stdio::null());
-    command.output().unwrap()
+    /// A `tls` block with the files of a role.
+    pub fn block(&self, role: &str, settings: &str) -> String {
+        let ([certificate, key], ca) = (self.of(role), self.ca());
+        format!(
+            "tls {{\n {settings}\n ca_file = {ca:?}\n cert_file = {certificate:?}\n key_file = {key:?}\n}}"
+        )
+    }
+
+    /// A user of an agent with a certificate of this CA.
+    pub fn user(&self, agent: &Agent) -> User {
+        let [certificate, key] = self.of("cli");
+        User::plain(agent)
+            .and("NOMAD_ADDR", format!("https://{}", agent.http))
+            .and("NOMAD_CACERT", self.ca())
+            .and("NOMAD_CLIENT_CERT", certificate)
+            .and("NOMAD_CLIENT_KEY", key)
+    }
 }
 
 #[test]

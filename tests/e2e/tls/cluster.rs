@@ -4,12 +4,14 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::Stdio;
 
-use crate::agents::{Agent, User, agents};
-use crate::certificates::Certificates;
+use rustix::process::Signal;
+
+use super::certificates::Certificates;
+use crate::harness::{Agent, Role, User, eventually};
 
 /// The example of a `tls` block, with the files of a role.
 fn mutual(made: &Certificates, role: &str) -> String {
-    include_str!("../../examples/tls.agent.hcl")
+    include_str!("../../../examples/tls.agent.hcl")
         .replace("/etc/tumen.d", &made.path("").display().to_string())
         .replace("global-server", &format!("global-{role}"))
 }
@@ -36,22 +38,22 @@ job "hello" {
 #[test]
 fn a_cluster_with_mutual_tls_serves_those_with_its_certificates() {
     let (made, foreign) = (Certificates::new(), Certificates::new());
-    let mut all = agents(3);
+    let mut all = Agent::cluster(3);
     for agent in &mut all[..3] {
         agent.start(&mutual(&made, "server"));
     }
     all[3].start(&mutual(&made, "client"));
-    let user = User::with(&made, &all[0]);
-    all[3].eventually("the node is ready", || user.has_ready_node());
+    let user = made.user(&all[0]);
+    eventually("the node is ready", || user.has_ready_node());
 
     // Requests, streams and websockets, from a server to the client and from there to a server.
     let job = all[0].path("job.hcl");
     std::fs::write(&job, JOB).unwrap();
     let job = job.to_str().unwrap();
-    let through_client = User::with(&made, &all[3]);
+    let through_client = made.user(&all[3]);
     through_client.ok(&["job", "run", job]);
     let logs = ["alloc", "logs", "-job", "hello"];
-    all[3].eventually("the task has written its log", || {
+    eventually("the task has written its log", || {
         (user.ok(&logs) == "hello over TLS\n").then_some(())
     });
     let exec = [
@@ -65,27 +67,28 @@ fn a_cluster_with_mutual_tls_serves_those_with_its_certificates() {
         "exec",
     ];
     assert_eq!(user.ok(&exec), "exec\n");
-    let own = user.api("/v1/agent/self").unwrap();
+    let own = user.try_api("/v1/agent/self").unwrap();
     assert_eq!(own["config"]["TLSConfig"]["EnableHTTP"], true);
-    let nodes = user.api("/v1/nodes").unwrap();
+    let nodes = user.try_api("/v1/nodes").unwrap();
     let node = format!("/v1/node/{}", nodes[0]["ID"].as_str().unwrap());
-    assert_eq!(user.api(&node).unwrap()["TLSEnabled"], true);
+    assert_eq!(user.try_api(&node).unwrap()["TLSEnabled"], true);
 
     refuses_others(&made, &foreign, &all[0]);
     reloads_certificates(&made, &all[0]);
 
-    // An agent of another authority cannot join, and says why.
-    let mut stranger = agents(0).remove(0);
-    let join = all[0].serf_address();
-    stranger.join(&join);
+    // An agent of another CA cannot join, and says why.
+    let mut stranger = Agent::new(Role::Client(vec![all[0].serf]));
     stranger.start(&mutual(&foreign, "client"));
-    stranger.eventually("the stranger was refused", || {
+    eventually("the stranger was refused", || {
         let refused = stranger
             .log()
             .contains("its certificate is of an unknown authority");
         refused.then_some(())
     });
-    assert_eq!(user.api("/v1/nodes").unwrap().as_array().unwrap().len(), 1);
+    assert_eq!(
+        user.try_api("/v1/nodes").unwrap().as_array().unwrap().len(),
+        1
+    );
     user.ok(&["job", "stop", "-purge", "hello"]);
 }
 
@@ -95,21 +98,21 @@ fn refuses_others(made: &Certificates, foreign: &Certificates, agent: &Agent) {
         let text = user.refused(&["node", "status"]);
         assert!(parts.iter().all(|part| text.contains(part)), "{text}");
     };
-    let mut plain = TcpStream::connect(agent.address()).unwrap();
+    let mut plain = TcpStream::connect(agent.http).unwrap();
     plain.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
     let mut response = String::new();
     plain.read_to_string(&mut response).unwrap();
     let text = "Client sent an HTTP request to an HTTPS server.";
     assert!(response.contains(text), "{response}");
-    // The command finds the certificate of the agent's authority by itself, but none of its own.
+    // The command finds the certificate of the agent's CA by itself, but none of its own.
     let without_certificate = ["it requires a client certificate", "NOMAD_CLIENT_CERT"];
     check(&User::plain(agent), without_certificate);
-    let stranger = User::with(foreign, agent);
+    let stranger = foreign.user(agent);
     check(
         &stranger,
         ["its certificate is of an unknown authority", "NOMAD_CACERT"],
     );
-    let unknown = stranger.and("NOMAD_CACERT", &made.authority());
+    let unknown = stranger.and("NOMAD_CACERT", made.ca());
     let text = "it does not know the authority of this end's certificate";
     check(&unknown, [text, "NOMAD_CLIENT_CERT"]);
     let nobody = unknown
@@ -120,7 +123,7 @@ fn refuses_others(made: &Certificates, foreign: &Certificates, agent: &Agent) {
 
 /// New connections get the new certificate, and open ones stay.
 fn reloads_certificates(made: &Certificates, agent: &Agent) {
-    let user = User::with(made, agent);
+    let user = made.user(agent);
     let mut monitor = user.command(&["monitor", "-log-level=info"]);
     let mut monitor = monitor.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(monitor.stdout.take().unwrap()).lines();
@@ -133,8 +136,8 @@ fn reloads_certificates(made: &Certificates, agent: &Agent) {
     let create = ["tls", "cert", "create", "-server", "-days=5"];
     assert!(made.run(&create).status.success());
     assert_ne!(std::fs::read(&certificate).unwrap(), before);
-    agent.signal("-HUP");
-    agent.eventually("the certificates are loaded again", || {
+    agent.signal(Signal::HUP);
+    eventually("the certificates are loaded again", || {
         let log = agent.log();
         let loaded = log.contains("The certificates were loaded again");
         (loaded && log.contains("expires in 4 days")).then_some(())

@@ -1,20 +1,10 @@
-//! Tests TLS with agents of the built program and certificates that it makes.
+//! TLS between agents and for the API, with certificates that the program makes.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    reason = "a test that panics fails"
-)]
-
-mod agents;
 mod certificates;
 mod cluster;
-mod files;
+mod config_files;
 mod interruptions;
-#[path = "../common/ports.rs"]
-mod ports;
 mod regions;
-mod relay;
 mod rotation;
 mod secrets;
 mod secure;

@@ -1,9 +1,10 @@
-//! Two regions with certificates of one authority, each with a server and a client.
+//! Two regions with certificates of one CA, each with a server and a client.
 
+use rustix::process::Signal;
 use serde_json::json;
 
-use crate::agents::{Agent, User, agents, tls};
-use crate::certificates::Certificates;
+use super::certificates::Certificates;
+use crate::harness::{Agent, User, eventually};
 
 const JOB: &str = r#"
 job "hello" {
@@ -37,14 +38,14 @@ job "hello" {
 "#;
 
 fn config(made: &Certificates, region: &str, role: &str) -> String {
-    let tls = tls(made, role, "rpc = true\n verify_server_hostname = true");
+    let tls = made.block(role, "rpc = true\n verify_server_hostname = true");
     let tls = tls.replace("global-", &format!("{region}-"));
     format!("region = \"{region}\"\n{tls}")
 }
 
 /// Starts a server and a client.
 fn region(made: &Certificates, name: &str) -> Vec<Agent> {
-    let mut all = agents(1);
+    let mut all = Agent::cluster(1);
     for (agent, role) in all.iter_mut().zip(["server", "client"]) {
         agent.start(&config(made, name, role));
     }
@@ -60,21 +61,21 @@ fn commands_reach_another_region() {
     }
     let (home, mut eu) = (region(&made, "global"), region(&made, "eu"));
     for client in [&home[1], &eu[1]] {
-        client.eventually("the node is ready", || User::plain(client).has_ready_node());
+        eventually("the node is ready", || User::plain(client).has_ready_node());
     }
     let (user, at_server) = (User::plain(&home[1]), User::plain(&home[0]));
     let unknown = user.refused(&["node", "status", "-region=eu"]);
     assert!(unknown.contains("No path to region"), "{unknown}");
     for (from, to) in [(&user, &eu[0]), (&at_server, &eu[1])] {
-        let refused = from.refused(&["server", "join", &to.serf_address()]);
+        let refused = from.refused(&["server", "join", &to.serf.to_string()]);
         assert!(
             refused.contains("only servers can join another region"),
             "{refused}"
         );
     }
-    at_server.ok(&["server", "join", &eu[0].serf_address()]);
-    at_server.ok(&["server", "join", &eu[0].rpc_address()]);
-    assert_eq!(user.api("/v1/regions"), Some(json!(["eu", "global"])));
+    at_server.ok(&["server", "join", &eu[0].serf.to_string()]);
+    at_server.ok(&["server", "join", &eu[0].rpc.to_string()]);
+    assert_eq!(user.try_api("/v1/regions"), Some(json!(["eu", "global"])));
     let members = user.ok(&["server", "members"]);
     assert_eq!(members.matches("alive   true").count(), 2, "{members}");
 
@@ -91,7 +92,7 @@ fn commands_reach_another_region() {
     assert!(ran.contains("successful, 2/2 healthy"), "{ran}");
 
     // Streams and WebSockets: from a client through two servers to another client.
-    home[1].eventually("the task has written its log", || {
+    eventually("the task has written its log", || {
         let logs = user.ok(&["alloc", "logs", "-region=eu", "-job", "hello"]);
         (logs == "hello from eu\n").then_some(())
     });
@@ -108,17 +109,19 @@ fn commands_reach_another_region() {
     assert_eq!(output, "exec\n");
 
     // A server remembers the other regions, although none is in its configuration.
-    home[0].signal("-STOP");
+    home[0].signal(Signal::STOP);
     eu[0].start(&config(&made, "eu", "server"));
-    let known = eu[0].eventually("it has started", || User::plain(&eu[0]).api("/v1/regions"));
-    home[0].signal("-CONT");
+    let known = eventually("it has started", || {
+        User::plain(&eu[0]).try_api("/v1/regions")
+    });
+    home[0].signal(Signal::CONT);
     assert_eq!(known, json!(["eu", "global"]));
-    home[0].eventually("the region is back", || user.api("/v1/jobs?region=eu"));
+    eventually("the region is back", || user.try_api("/v1/jobs?region=eu"));
     user.ok(&["job", "stop", "-global", "-purge", "hello"]);
-    assert_eq!(user.api("/v1/jobs?region=eu"), Some(json!([])));
+    assert_eq!(user.try_api("/v1/jobs?region=eu"), Some(json!([])));
     for client in [&home[1], &eu[1]] {
-        client.eventually("its tasks have ended", || {
-            let allocs = User::plain(client).api("/v1/allocations")?;
+        eventually("its tasks have ended", || {
+            let allocs = User::plain(client).try_api("/v1/allocations")?;
             let mut allocs = allocs.as_array()?.iter();
             allocs
                 .all(|alloc| alloc["ClientStatus"] != "running")

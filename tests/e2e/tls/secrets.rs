@@ -4,8 +4,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use crate::agents::{User, agents};
-use crate::secure::token;
+use super::secure::token;
+use crate::harness::{Agent, Role, User, eventually};
 
 /// In a variable that the job below reads.
 const SECRET: &str = "canary-of-a-variable";
@@ -72,32 +72,31 @@ fn arguments() -> String {
 
 #[test]
 fn secrets_stay_where_they_belong() {
-    let mut agent = agents(1).remove(0);
-    agent.alone();
+    let mut agent = Agent::new(Role::Server);
     let settings = "secure = true\nlog_level = \"trace\"\nclient {\n enabled = true\n}\nacl {\n enabled = true\n}";
     agent.start(settings);
     let anybody = User::plain(&agent);
-    let created = agent.eventually("there is a first token", || {
+    let created = eventually("there is a first token", || {
         let ran = anybody.run(&["operator", "api", "-X=PUT", "/v1/acl/bootstrap"]);
         serde_json::from_slice::<serde_json::Value>(&ran.stdout).ok()
     });
     let management = created["SecretID"].as_str().unwrap().to_owned();
-    let admin = anybody.and("NOMAD_TOKEN", Path::new(&management));
-    agent.eventually("the node is ready", || admin.has_ready_node());
+    let admin = anybody.and("NOMAD_TOKEN", &management);
+    eventually("the node is ready", || admin.has_ready_node());
     let join_token = token(&admin, &[]);
     let policy = agent.path("reader.hcl");
     std::fs::write(&policy, READER).unwrap();
     admin.ok(&["acl", "policy", "apply", "reader", policy.to_str().unwrap()]);
     let made = admin.ok(&["acl", "token", "create", "-policy=reader", "-json"]);
     let made: serde_json::Value = serde_json::from_str(&made).unwrap();
-    let reader = anybody.and("NOMAD_TOKEN", Path::new(made["SecretID"].as_str().unwrap()));
+    let reader = anybody.and("NOMAD_TOKEN", made["SecretID"].as_str().unwrap());
     let password = format!("password={SECRET}");
     admin.ok(&["var", "put", "nomad/jobs/canary", &password]);
     let job = agent.path("job.hcl");
     std::fs::write(&job, JOB).unwrap();
     admin.ok(&["job", "run", job.to_str().unwrap()]);
 
-    let allocs = reader.api("/v1/job/canary/allocations").unwrap();
+    let allocs = reader.try_api("/v1/job/canary/allocations").unwrap();
     let alloc = allocs[0]["ID"].as_str().unwrap();
     let secrets = agent.path(&format!("data/alloc/{alloc}/t/secrets"));
     let identity = std::fs::read_to_string(secrets.join("nomad_token")).unwrap();
@@ -143,7 +142,7 @@ fn secrets_stay_where_they_belong() {
     assert!(nobody.contains("Permission denied"), "{nobody}");
     // Not even managers read what only servers need.
     let stored = admin
-        .api("/v1/vars?prefix=nomad/secure/authorities/")
+        .try_api("/v1/vars?prefix=nomad/secure/authorities/")
         .unwrap();
     let authority = stored[0]["Path"].as_str().unwrap();
     let refused = admin.refused(&["operator", "api", &format!("/v1/var/{authority}")]);

@@ -1,6 +1,7 @@
 //! A cluster that makes its own certificates, and that agents join with a token.
 
-use crate::agents::{Agent, User, agents};
+use crate::harness::{Agent, Role, User, eventually};
+use crate::mocks::relay;
 
 /// Certificates are renewed after 20 s.
 const FIRST: &str = "secure = true\ncertificate_ttl = \"30s\"";
@@ -10,43 +11,35 @@ pub fn token(user: &User, flags: &[&str]) -> String {
     user.ok(&create).trim().to_owned()
 }
 
-/// An agent without a role or addresses, which it gets from its token.
-pub fn newcomer() -> Agent {
-    let mut agent = agents(0).remove(0);
-    agent.forget_role();
-    agent
-}
-
 #[test]
 fn agents_join_a_secure_cluster_with_tokens_alone() {
-    let mut first = agents(1).remove(0);
-    first.alone();
+    let mut first = Agent::new(Role::Server);
     first.start(FIRST);
     let user = User::plain(&first);
-    first.eventually("there is a leader", || user.api("/v1/status/leader"));
-    first.eventually("variables can be written", || {
+    eventually("there is a leader", || user.try_api("/v1/status/leader"));
+    eventually("variables can be written", || {
         let list = ["operator", "join-token", "list"];
         user.run(&list).status.success().then_some(())
     });
 
     let for_client = token(&user, &[]);
-    let mut client = newcomer();
+    let mut client = Agent::new(Role::Unset);
     client.start(&format!("join_token = \"{for_client}\""));
-    client.eventually("the node is ready", || user.has_ready_node());
+    eventually("the node is ready", || user.has_ready_node());
     let for_server = token(&user, &["-role=server"]);
-    let mut second = newcomer();
+    let mut second = Agent::new(Role::Unset);
     second.start(&format!("join_token = \"{for_server}\""));
-    second.eventually("there are two servers", || {
-        let servers = user.api("/v1/operator/raft/configuration")?;
+    eventually("there are two servers", || {
+        let servers = user.try_api("/v1/operator/raft/configuration")?;
         (servers["Servers"].as_array()?.len() == 2).then_some(())
     });
 
     // A token is used up, revoked, or for another role.
     let check = |token: &str, more: &str, reason: &str| {
-        let mut stranger = newcomer();
+        let mut stranger = Agent::new(Role::Unset);
         stranger.start(&format!("join_token = \"{token}\"\n{more}"));
         let refused = || stranger.log().contains(reason).then_some(());
-        stranger.eventually(reason, refused);
+        eventually(reason, refused);
     };
     check(&for_client, "", "was used or was revoked");
     let unused = token(&user, &["-uses=3"]);
@@ -62,27 +55,26 @@ fn agents_join_a_secure_cluster_with_tokens_alone() {
     check("tumen-join-x", "", "it is not a join token");
 
     // Agents that are members need no token, and renew their certificates.
-    client.join(&first.serf_address());
+    client.role = Role::Client(vec![first.serf]);
     client.start("secure = true");
     for agent in [&first, &client] {
-        agent.eventually("the certificate is renewed", || {
+        eventually("the certificate is renewed", || {
             agent
                 .log()
                 .contains("renewed the agent's certificate")
                 .then_some(())
         });
     }
-    client.eventually("the node is ready", || user.has_ready_node());
+    eventually("the node is ready", || user.has_ready_node());
 }
 
 #[test]
 fn an_agent_joins_although_the_first_response_is_lost() {
-    let mut first = agents(1).remove(0);
-    first.alone();
+    let mut first = Agent::new(Role::Server);
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let to = first.rpc_address().parse().unwrap();
-    crate::relay::carry(
+    let to = first.rpc;
+    relay::carry(
         listener,
         to,
         first.path("agent.log"),
@@ -92,24 +84,23 @@ fn an_agent_joins_although_the_first_response_is_lost() {
         "secure = true\nadvertise {{\n rpc = \"{address}\"\n}}"
     ));
     let user = User::plain(&first);
-    first.eventually("variables can be written", || {
+    eventually("variables can be written", || {
         let list = ["operator", "join-token", "list"];
         user.run(&list).status.success().then_some(())
     });
-    let mut client = newcomer();
+    let mut client = Agent::new(Role::Unset);
     client.start(&format!("join_token = \"{}\"", token(&user, &[])));
-    client.eventually("the node is ready", || user.has_ready_node());
+    eventually("the node is ready", || user.has_ready_node());
     let joined = first.log().matches("a new agent has joined").count();
     assert_eq!(joined, 2, "no response was lost");
 }
 
 #[test]
 fn commands_find_the_certificates_of_the_agent_on_their_machine() {
-    let mut agent = agents(1).remove(0);
-    agent.alone();
+    let mut agent = Agent::new(Role::Server);
     agent.start("secure = true\ntls {\n http = true\n verify_https_client = true\n}");
     let user = User::plain(&agent);
-    agent.eventually("there is a leader", || user.api("/v1/status/leader"));
+    eventually("there is a leader", || user.try_api("/v1/status/leader"));
     assert!(user.ok(&["server", "members"]).contains("alive"));
 
     // As for users who may not read the files.
@@ -129,20 +120,19 @@ fn commands_find_the_certificates_of_the_agent_on_their_machine() {
 
 #[test]
 fn removed_agents_are_cut_off() {
-    let mut first = agents(1).remove(0);
-    first.alone();
+    let mut first = Agent::new(Role::Server);
     first.start("secure = true");
     let user = User::plain(&first);
-    first.eventually("there is a leader", || user.api("/v1/status/leader"));
-    first.eventually("variables can be written", || {
+    eventually("there is a leader", || user.try_api("/v1/status/leader"));
+    eventually("variables can be written", || {
         let list = ["operator", "join-token", "list"];
         user.run(&list).status.success().then_some(())
     });
-    let mut client = newcomer();
+    let mut client = Agent::new(Role::Unset);
     let join = |client: &mut Agent| {
         client.start(&format!("join_token = \"{}\"", token(&user, &[])));
-        client.eventually("the node is ready", || user.has_ready_node());
-        user.api("/v1/nodes").unwrap()[0]["ID"]
+        eventually("the node is ready", || user.has_ready_node());
+        user.try_api("/v1/nodes").unwrap()[0]["ID"]
             .as_str()
             .unwrap()
             .to_owned()
@@ -150,25 +140,25 @@ fn removed_agents_are_cut_off() {
     let id = join(&mut client);
     let refused = |client: &Agent| {
         let reason = "the agent was removed from the cluster";
-        client.eventually(reason, || client.log().contains(reason).then_some(()));
+        eventually(reason, || client.log().contains(reason).then_some(()));
     };
 
     user.ok(&["node", "remove", "-force", &id]);
     refused(&client);
-    assert_eq!(user.api("/v1/nodes").unwrap(), serde_json::json!([]));
+    assert_eq!(user.try_api("/v1/nodes").unwrap(), serde_json::json!([]));
     // Its certificate is not accepted later either.
-    client.join(&first.serf_address());
+    client.role = Role::Client(vec![first.serf]);
     std::fs::remove_file(client.path("agent.log")).unwrap();
     client.start("secure = true");
     refused(&client);
-    assert_eq!(user.api("/v1/nodes").unwrap(), serde_json::json!([]));
+    assert_eq!(user.try_api("/v1/nodes").unwrap(), serde_json::json!([]));
 
     // With a new token it can join again, until that is revoked with its agents.
     std::fs::remove_dir_all(client.path("data/tls")).unwrap();
     std::fs::remove_file(client.path("agent.log")).unwrap();
-    client.forget_role();
+    client.role = Role::Unset;
     let id = join(&mut client);
-    let node = user.api(&format!("/v1/node/{id}")).unwrap();
+    let node = user.try_api(&format!("/v1/node/{id}")).unwrap();
     let member = node["Attributes"]["unique.tumen.member"].as_str().unwrap();
     let token = member.split('-').next().unwrap();
     let revoke = ["operator", "join-token", "revoke"];

@@ -1,45 +1,41 @@
 //! Turns TLS on in a running cluster, one agent after the other.
 
-use std::path::Path;
-
-use crate::agents::{User, agents, tls};
-use crate::certificates::Certificates;
+use super::certificates::Certificates;
+use crate::harness::{Agent, Role, User, eventually};
 
 #[test]
 fn tls_between_agents_is_turned_on_without_a_gap() {
     let made = Certificates::new();
-    let mut all = agents(3);
+    let mut all = Agent::cluster(3);
     for agent in &mut all {
         agent.start("");
     }
     let user = User::plain(&all[0]);
-    all[3].eventually("the node is ready", || user.has_ready_node());
+    eventually("the node is ready", || user.has_ready_node());
     let upgrading = "rpc = true\n verify_server_hostname = true\n rpc_upgrade_mode = true";
     for settings in [upgrading, "rpc = true\n verify_server_hostname = true"] {
         for index in 0..all.len() {
             let role = if index < 3 { "server" } else { "client" };
-            all[index].start(&tls(&made, role, settings));
+            all[index].start(&made.block(role, settings));
             // Another agent takes writes while this one restarts, and this one is back after it.
             let other = User::plain(&all[(index + 1) % 3]);
             let path = format!("upgrade/{index}");
             let put = ["var", "put", "-force", &path, "a=1"];
-            all[index].eventually("a write succeeds", || {
+            eventually("a write succeeds", || {
                 other.run(&put).status.success().then_some(())
             });
             let restarted = User::plain(&all[index]);
             let path = format!("/v1/var/{path}");
-            all[index].eventually("the agent is back", || restarted.api(&path));
+            eventually("the agent is back", || restarted.try_api(&path));
         }
     }
-    all[3].eventually("the node is ready", || user.has_ready_node());
+    eventually("the node is ready", || user.has_ready_node());
 
     // From now on, agents without TLS are refused.
-    let join = all[0].serf_address();
-    let mut plain = agents(0).remove(0);
-    plain.join(&join);
+    let mut plain = Agent::new(Role::Client(vec![all[0].serf]));
     plain.start("");
     let text = "it does not serve unencrypted requests";
-    plain.eventually("the plain agent was refused", || {
+    eventually("the plain agent was refused", || {
         plain.log().contains(text).then_some(())
     });
 }
@@ -57,13 +53,13 @@ pub fn lines_for(said: &str, agent: &str) -> String {
 
 #[test]
 fn an_open_cluster_becomes_a_secure_one_without_a_gap() {
-    let mut all = agents(3);
+    let mut all = Agent::cluster(3);
     for agent in &mut all {
         agent.start("");
     }
     let anybody = User::plain(&all[0]);
-    all[3].eventually("the node is ready", || anybody.has_ready_node());
-    all[0].eventually("variables can be written", || {
+    eventually("the node is ready", || anybody.has_ready_node());
+    eventually("variables can be written", || {
         let put = ["var", "put", "-force", "before", "a=1"];
         anybody.run(&put).status.success().then_some(())
     });
@@ -75,22 +71,22 @@ fn an_open_cluster_becomes_a_secure_one_without_a_gap() {
         .unwrap();
     let token = rest.split_whitespace().next().unwrap().to_owned();
     let mut first = said.clone();
-    let start = (0..3).find(|n| said.contains(&format!("of agent-{},", all[*n].http_port())));
+    let start = (0..3).find(|n| said.contains(&format!("of {},", all[*n].name)));
     let start = start.unwrap_or_else(|| panic!("{said}"));
-    let admin = User::plain(&all[start]).and("NOMAD_TOKEN", Path::new(&token));
+    let admin = User::plain(&all[start]).and("NOMAD_TOKEN", &token);
     for step in 0..all.len() {
         let index = match step {
             0 => start,
             3 => 3,
             _ => (start + step) % 3,
         };
-        let name = format!("agent-{}", all[index].http_port());
+        let name = all[index].name.clone();
         all[index].start(&lines_for(&first, &name));
         // Users without a token go on working, through this agent and through others.
         for at in [(index + 1) % 3, index] {
             let user = User::plain(&all[at]);
             let put = ["var", "put", "-force", "during", "a=1"];
-            all[index].eventually("a write succeeds", || {
+            eventually("a write succeeds", || {
                 user.run(&put).status.success().then_some(())
             });
         }
@@ -103,8 +99,8 @@ fn an_open_cluster_becomes_a_secure_one_without_a_gap() {
             );
         }
     }
-    all[3].eventually("the node is ready", || anybody.has_ready_node());
-    all[0].eventually("all agents have a certificate", || {
+    eventually("the node is ready", || anybody.has_ready_node());
+    eventually("all agents have a certificate", || {
         let done = admin.run(&["operator", "secure", "-yes"]);
         let out = String::from_utf8(done.stdout).unwrap();
         out.contains("The cluster is secure").then_some(())
@@ -113,32 +109,31 @@ fn an_open_cluster_becomes_a_secure_one_without_a_gap() {
     let denied = anybody.refused(&["var", "put", "-force", "after", "a=1"]);
     assert!(denied.contains("Permission denied"), "{denied}");
     admin.ok(&["var", "put", "-force", "after", "a=1"]);
-    all[3].eventually("the node is ready", || admin.has_ready_node());
+    eventually("the node is ready", || admin.has_ready_node());
     for agent in &all {
-        agent.eventually("agents need a certificate", || {
+        eventually("agents need a certificate", || {
             let text = "agents need a certificate from now on";
             agent.log().contains(text).then_some(())
         });
     }
     // The lines for the time of the change can stay in the configuration.
-    let lines = lines_for(&first, &format!("agent-{}", all[3].http_port()));
+    let lines = lines_for(&first, &all[3].name);
     all[3].start(&lines);
-    all[3].eventually("the node is back", || {
-        let user = User::plain(&all[3]).and("NOMAD_TOKEN", Path::new(&token));
+    eventually("the node is back", || {
+        let user = User::plain(&all[3]).and("NOMAD_TOKEN", &token);
         user.has_ready_node()
     });
     // Programs with the addresses of before go on working, and others can use TLS there.
     let authority = all[0].path("data/tls/ca.pem");
-    let https = format!("https://{}", all[0].address());
+    let https = format!("https://{}", all[0].http);
     let https = admin
-        .and("NOMAD_ADDR", Path::new(&https))
+        .and("NOMAD_ADDR", &https)
         .and("NOMAD_CACERT", &authority);
     https.ok(&["var", "get", "after"]);
-    let mut plain = agents(0).remove(0);
-    plain.join(&all[0].serf_address());
+    let mut plain = Agent::new(Role::Client(vec![all[0].serf]));
     plain.start("");
     let text = "keys of that agent and this one differ";
-    plain.eventually("the plain agent is refused", || {
+    eventually("the plain agent is refused", || {
         plain.log().contains(text).then_some(())
     });
 }

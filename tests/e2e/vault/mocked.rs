@@ -1,18 +1,8 @@
 //! Tests tasks that use Vault with a mock of it, which makes users of a database on demand.
 
-use crate::agent::Agent;
-use crate::vault_server::VaultServer;
-
-/// An agent whose tasks use this Vault.
-fn agent(vault: &VaultServer) -> Agent {
-    let block = format!(
-        "vault {{\n  enabled = true\n  address = \"{}\"\n}}\n",
-        vault.address
-    );
-    let agent = Agent::spawn(&block);
-    agent.await_node();
-    agent
-}
+use super::config;
+use crate::harness::{Agent, eventually};
+use crate::mocks::vault::VaultServer;
 
 const SERVICE: &str = r#"
 job "app" {
@@ -46,12 +36,12 @@ job "app" {
 #[test]
 fn a_task_gets_another_token_when_its_own_ends() {
     let vault = VaultServer::start(4);
-    let agent = agent(&vault);
-    agent.submit(SERVICE, &[]);
+    let agent = Agent::dev(&config(&vault.address, ""));
+    agent.submit(SERVICE);
     let alloc = agent.alloc("app", "running");
     let id = alloc["ID"].as_str().unwrap().to_string();
     let line = |n: usize| {
-        agent.eventually("the task prints a line", |agent| {
+        eventually("the task prints a line", || {
             let output = String::from_utf8(agent.run(&["alloc", "logs", &id]).stdout).unwrap();
             output.lines().nth(n).map(str::to_string)
         })
@@ -61,7 +51,7 @@ fn a_task_gets_another_token_when_its_own_ends() {
     assert!(words[0].starts_with("hvs."), "{first}");
     assert_eq!(words[1], format!("{}user-2", words[0]), "{first}");
     assert_eq!(words[2], "5432", "{first}");
-    agent.eventually("the token is renewed", |_| {
+    eventually("the token is renewed", || {
         let renewed = "PUT /v1/auth/token/renew-self".to_string();
         vault.requests().contains(&renewed).then_some(())
     });
@@ -74,9 +64,9 @@ fn a_task_gets_another_token_when_its_own_ends() {
 #[test]
 fn a_task_that_may_not_log_in_says_why() {
     let vault = VaultServer::start(3600);
-    let agent = agent(&vault);
-    agent.submit(&SERVICE.replace("role = \"app\"", "role = \"other\""), &[]);
-    agent.eventually("the reason is shown", |agent| {
+    let agent = Agent::dev(&config(&vault.address, ""));
+    agent.submit(&SERVICE.replace("role = \"app\"", "role = \"other\""));
+    eventually("the reason is shown", || {
         let allocs = agent.api("/v1/job/app/allocations").to_string();
         allocs.contains("could not be found").then_some(())
     });

@@ -1,35 +1,28 @@
-//! Runs the Vault that the environment variable `TUMEN_VAULT` names, on a free loopback port.
+//! Runs a real Vault on a free loopback port.
 
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
+use tumen_test_support::{Need, free_ports};
 
-use crate::agent::Agent;
-use crate::ports::free_ports;
-
-/// How long it may take to start.
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::harness::http::Request;
+use crate::harness::{Agent, Process, eventually};
 
 /// A Vault that keeps everything in memory. It ends when it is dropped.
 pub struct Vault {
-    program: String,
     pub address: String,
-    process: Child,
+    _process: Process,
+    _dir: tempfile::TempDir,
 }
 
 impl Vault {
-    /// `None`: there is no program.
-    pub fn start(flags: &[&str]) -> Option<Self> {
-        let Ok(program) = std::env::var("TUMEN_VAULT") else {
-            eprintln!("skipped: TUMEN_VAULT does not name a Vault");
-            return None;
-        };
+    pub fn start(flags: &[&str]) -> Self {
         // It also listens on the next port.
         let mut ports = std::iter::repeat_with(free_ports::<2>);
         let [port, _] = ports.find(|[port, next]| *next == port + 1).unwrap();
         let listen = format!("127.0.0.1:{port}");
-        let process = Command::new(&program)
+        let mut command = Command::new(Need::Vault.program());
+        command
             .args([
                 "server",
                 "-dev",
@@ -37,30 +30,23 @@ impl Vault {
                 "-dev-no-store-token",
             ])
             .arg(format!("-dev-listen-address={listen}"))
-            .args(flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
+            .args(flags);
+        let dir = tempfile::tempdir().unwrap();
         let vault = Self {
-            program,
             address: format!("http://{listen}"),
-            process,
+            _process: Process::with_log(&mut command, dir.path().join("vault.log")),
+            _dir: dir,
         };
-        let deadline = Instant::now() + LIMIT;
-        while !vault.succeeds(&["status"]) {
-            assert!(
-                Instant::now() < deadline,
-                "Vault did not start in {LIMIT:?}"
-            );
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        Some(vault)
+        // Its last step is to enable the store of secrets.
+        eventually("Vault is ready", || {
+            let request = Request::new(listen.parse().unwrap(), "GET", "/v1/sys/mounts/secret");
+            request.header("X-Vault-Token", "root").send("").ok()?.ok()
+        });
+        vault
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(&self.program);
+        let mut command = Command::new(Need::Vault.program());
         command
             .args(args)
             .env("VAULT_ADDR", &self.address)
@@ -89,35 +75,22 @@ impl Vault {
 
     /// An agent whose tasks use it.
     pub fn agent(&self, more: &str) -> Agent {
-        let address = &self.address;
-        let agent = Agent::spawn(&format!(
-            "vault {{\n  enabled = true\n  address = \"{address}\"\n{more}}}\n"
-        ));
-        agent.await_node();
-        agent
+        Agent::dev(&super::config(&self.address, more))
     }
 
     /// Runs blocks of commands of `docs/vault.md`, with these addresses in place of the usual ones.
     pub fn run_documented(&self, agent: &Agent, blocks: std::ops::Range<usize>) -> String {
-        let page = include_str!("../../docs/vault.md");
+        let page = include_str!("../../../docs/vault.md");
         let all = page.split("\n```").skip(1).step_by(2);
         let script: String = all.skip(blocks.start).take(blocks.len()).collect();
         assert!(!script.is_empty(), "{blocks:?}");
         let script = script
             .replace("http://127.0.0.1:8200", &self.address)
             .replace("http://127.0.0.1:4646", &agent.address);
-        let folder = std::path::Path::new(&self.program).parent().unwrap();
+        let (program, address) = (Need::Vault.program(), &self.address);
         agent.shell(&format!(
-            "export PATH={}:$PATH VAULT_ADDR={} VAULT_TOKEN=root\n{script}",
-            folder.display(),
-            self.address
+            "vault() {{ command {program:?} \"$@\"; }}\n\
+             export VAULT_ADDR={address} VAULT_TOKEN=root\n{script}"
         ))
-    }
-}
-
-impl Drop for Vault {
-    fn drop(&mut self) {
-        self.process.kill().ok();
-        self.process.wait().ok();
     }
 }

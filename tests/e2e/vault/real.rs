@@ -1,9 +1,9 @@
-//! Tests tasks that use a real Vault, where the environment variable `TUMEN_VAULT` names one.
+//! Tests tasks that use a real Vault.
 
-use std::path::Path;
+use tumen_test_support::require;
 
-use crate::agent::Agent;
-use crate::vault_program::Vault;
+use super::program::Vault;
+use crate::harness::{Agent, eventually};
 
 /// The blocks of `docs/vault.md` after those that start the programs: the settings of Vault, a
 /// secret, and a job that reads it.
@@ -14,12 +14,10 @@ const OWN_SECRETS: std::ops::Range<usize> = 5..6;
 
 #[test]
 fn the_documented_commands_lead_to_a_task_with_a_secret() {
-    let Some(vault) = Vault::start(&[]) else {
-        return;
-    };
+    require!(Vault);
+    let vault = Vault::start(&[]);
     let agent = vault.agent("");
-    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples");
-    std::os::unix::fs::symlink(examples, agent.path("examples")).unwrap();
+    agent.link_examples();
     vault.run_documented(&agent, SETTINGS);
     vault.run_documented(&agent, JOB);
     assert_eq!(agent.output("vault"), "the password has 6 characters\n");
@@ -67,7 +65,7 @@ fn task(change_mode: &str) -> String {
 
 /// Waits for a line that a task prints.
 fn line(agent: &Agent, alloc: &str, task: &str, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
-    agent.eventually(&format!("{task} prints a line"), |agent| {
+    eventually(&format!("{task} prints a line"), || {
         let logs = agent.run(&["alloc", "logs", "-task", task, alloc]).stdout;
         let logs = String::from_utf8(logs).unwrap();
         let line = logs.lines().find(|line| is_wanted(line))?;
@@ -78,9 +76,8 @@ fn line(agent: &Agent, alloc: &str, task: &str, is_wanted: impl Fn(&str) -> bool
 /// Each task logs in again when its token was revoked, and notices that in its own way.
 #[test]
 fn tasks_get_new_tokens_when_theirs_are_revoked() {
-    let Some(vault) = Vault::start(&[]) else {
-        return;
-    };
+    require!(Vault);
+    let vault = Vault::start(&[]);
     let agent = vault.agent("");
     vault.run_documented(&agent, SETTINGS);
     vault.ok(&[
@@ -111,10 +108,9 @@ fn tasks_get_new_tokens_when_theirs_are_revoked() {
     }
     let tasks = ["restart", "signal", "noop"];
     let text: String = tasks.iter().map(|mode| task(mode)).collect();
-    agent.submit(
-        &format!("job \"app\" {{\n  group \"g\" {{{text}\n  }}\n}}\n"),
-        &[],
-    );
+    agent.submit(&format!(
+        "job \"app\" {{\n  group \"g\" {{{text}\n  }}\n}}\n"
+    ));
     let alloc = agent.alloc("app", "running");
     let id = alloc["ID"].as_str().unwrap();
 
@@ -135,7 +131,7 @@ fn tasks_get_new_tokens_when_theirs_are_revoked() {
     assert_eq!(restarts, [1, 0, 0], "{states}");
 
     agent.ok(&["job", "stop", "-detach", "app"]);
-    agent.eventually("the token has ended with its task", |_| {
+    eventually("the token has ended with its task", || {
         (!vault.succeeds(&["token", "lookup", &last[1]])).then_some(())
     });
 }
@@ -143,14 +139,13 @@ fn tasks_get_new_tokens_when_theirs_are_revoked() {
 /// Jobs run where Vault can be reached, and may leave out where the token is.
 #[test]
 fn a_job_waits_for_vault_and_hides_its_token() {
-    let Some(vault) = Vault::start(&[]) else {
-        return;
-    };
+    require!(Vault, Jq);
+    let vault = Vault::start(&[]);
     let agent = vault.agent("  namespace = \"team\"\n");
     vault.run_documented(&agent, SETTINGS);
     vault.run_documented(&agent, OWN_SECRETS);
     vault.ok(&["kv", "put", "secret/default/hidden/db", "password=own"]);
-    let version = agent.eventually("the node knows Vault", |agent| {
+    let version = eventually("the node knows Vault", || {
         let node = agent.api("/v1/nodes")[0]["ID"].as_str()?.to_string();
         let node = agent.api(&format!("/v1/node/{node}"));
         let attributes = node["Attributes"].clone();
@@ -195,13 +190,13 @@ job "hidden" {
         !refused.status.success() && error.contains("policies are not supported"),
         "{error}"
     );
-    agent.submit(&job.replace("POLICIES", ""), &[]);
+    agent.submit(&job.replace("POLICIES", ""));
     assert_eq!(agent.output("hidden"), "own\n0\napi.sock\n");
     let other = job
         .replace("POLICIES", "")
         .replace("job \"hidden\"", "job \"other\"");
-    agent.submit(&other, &[]);
-    agent.eventually("the secret of another job is denied", |agent| {
+    agent.submit(&other);
+    eventually("the secret of another job is denied", || {
         let allocs = agent.api("/v1/job/other/allocations").to_string();
         allocs.contains("permission denied").then_some(())
     });
@@ -215,9 +210,8 @@ job "hidden" {
 /// Vault's server for development can lease plain secrets. They stay those of the task.
 #[test]
 fn leases_are_renewed() {
-    let Some(vault) = Vault::start(&["-dev-leased-kv"]) else {
-        return;
-    };
+    require!(Vault);
+    let vault = Vault::start(&["-dev-leased-kv"]);
     let agent = vault.agent("");
     vault.run_documented(&agent, SETTINGS);
     vault.ok(&["kv", "put", "secret/data/lease", "ttl=4s"]);
@@ -241,11 +235,11 @@ job "leased" {
   }
 }
 "#;
-    agent.submit(job, &[]);
+    agent.submit(job);
     let alloc = agent.alloc("leased", "running");
     let id = alloc["ID"].as_str().unwrap();
     let lease = line(&agent, id, "t", |line| line.starts_with("secret/")).remove(0);
-    agent.eventually("the lease is renewed", |_| {
+    eventually("the lease is renewed", || {
         let found = vault.json(&["write", "sys/leases/lookup", &format!("lease_id={lease}")]);
         (!found["data"]["last_renewal"].is_null()).then_some(())
     });
@@ -255,9 +249,8 @@ job "leased" {
 
 #[test]
 fn after_setup_a_job_reads_only_its_own_secrets() {
-    let Some(vault) = Vault::start(&[]) else {
-        return;
-    };
+    require!(Vault, Curl);
+    let vault = Vault::start(&[]);
     let agent = vault.agent("");
     let setup = |flags: &str| {
         let address = &vault.address;
@@ -282,7 +275,7 @@ fn after_setup_a_job_reads_only_its_own_secrets() {
         read("own"),
         read("other")
     );
-    agent.submit(&job, &[]);
+    agent.submit(&job);
     assert_eq!(agent.output("own"), "200 403 ");
     setup("-y -destroy");
     assert!(!has_method());

@@ -1,7 +1,8 @@
 //! Tests that a restart of the agent changes nothing for tasks that use Vault.
 
-use crate::support::*;
-use crate::vault_server::VaultServer;
+use super::config;
+use crate::harness::{Agent, Role, eventually};
+use crate::mocks::vault::VaultServer;
 
 const JOB: &str = r#"
 job "app" {
@@ -26,17 +27,9 @@ job "app" {
 
 #[test]
 fn a_task_keeps_its_token_and_secrets_when_the_agent_restarts() {
-    if !engine() {
-        return;
-    }
     let vault = VaultServer::start(3600);
-    // Ends the block `client`, and begins the next one.
-    let block = format!(
-        "}}\nvault {{\n  enabled = true\n  address = \"{}\"",
-        vault.address
-    );
-    let mut agent = Agent::configured(&block, "");
-    agent.job(JOB);
+    let mut agent = Agent::ready(Role::Both, &config(&vault.address, ""));
+    agent.deploy(JOB);
     agent.kill();
     agent.boot();
     let count = |request: &str| vault.requests().iter().filter(|r| *r == request).count();

@@ -1,28 +1,27 @@
 //! Starts agents with files in the style of companies and homelabs that use certificates and tokens.
 
-use std::path::Path;
-
 use serde_json::Value;
+use tumen_test_support::root;
 
-use crate::agents::{Agent, User, agents, tls};
-use crate::certificates::Certificates;
+use super::certificates::Certificates;
+use crate::harness::{Agent, Role, User, eventually};
 
 /// An agent with the settings of a file.
 fn with_file(agent: Agent, name: &str) -> Agent {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/agent");
-    agent.with_file(folder.join(name))
+    let folder = root().join("tests/fixtures/agent");
+    agent.with_file(&folder.join(name))
 }
 
 /// Creates the first token, and waits with it until a node is ready.
-fn await_node(agent: &Agent, user: &User) {
-    let token = agent.eventually("there is a leader", || {
+fn await_node(user: &User) {
+    let token = eventually("there is a leader", || {
         let created = user.run(&["acl", "bootstrap", "-t={{.SecretID}}"]);
         let secret = String::from_utf8(created.stdout).unwrap();
         created.status.success().then(|| secret.trim().to_owned())
     });
     let denied = user.refused(&["node", "status"]);
     assert!(denied.contains("403 (Permission denied)"), "{denied}");
-    agent.eventually("a node is ready", || {
+    eventually("a node is ready", || {
         let nodes = user.run(&["node", "status", "-json", &format!("-token={token}")]);
         let nodes: Value = serde_json::from_slice(&nodes.stdout).ok()?;
         (nodes[0]["Status"] == "ready").then_some(())
@@ -32,19 +31,19 @@ fn await_node(agent: &Agent, user: &User) {
 #[test]
 fn a_server_and_a_client_with_certificates_and_tokens_start() {
     let made = Certificates::new();
-    let mut all = agents(1).into_iter();
+    let mut all = Agent::cluster(1).into_iter();
     let mut start = |name: &str, role: &str| {
         let mut agent = with_file(all.next().unwrap(), name);
-        agent.start(&tls(&made, role, ""));
+        agent.start(&made.block(role, ""));
         agent
     };
     let server = start("closed-server.hcl", "server");
     let client = start("closed-client.hcl", "client");
-    await_node(&server, &User::with(&made, &server));
+    await_node(&made.user(&server));
 
     // A client has a certificate of its own for the servers, which lends no rights to those who use its
     // API. CVE-2023-1782 was such a loan.
-    let user = User::with(&made, &client);
+    let user = made.user(&client);
     for path in [
         "/v1/nodes",
         "/v1/job/x",
@@ -64,15 +63,14 @@ fn a_server_and_a_client_with_certificates_and_tokens_start() {
     );
 }
 
-/// Its certificate is from a public authority, so there is no `ca_file`.
+/// Its certificate is from a public CA, so there is no `ca_file`.
 #[test]
 fn an_agent_with_https_and_tokens_starts() {
     let made = Certificates::new();
-    let mut agent = with_file(agents(1).remove(0), "https.json");
-    agent.alone();
+    let mut agent = with_file(Agent::new(Role::Server), "https.json");
     let [certificate, key] = made.of("server");
     agent.start(&format!(
         "tls {{\n cert_file = {certificate:?}\n key_file = {key:?}\n}}"
     ));
-    await_node(&agent, &User::with(&made, &agent));
+    await_node(&made.user(&agent));
 }

@@ -1,0 +1,10 @@
+//! What operators do with agents, jobs and stored state.
+
+mod copied_values;
+mod debug;
+mod events;
+mod inspection;
+mod jobs;
+mod lists;
+mod operations;
+mod stored_state;

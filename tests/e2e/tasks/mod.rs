@@ -1,0 +1,8 @@
+//! Jobs of processes, and what their tasks are given: files, secrets, volumes and CPUs.
+
+mod artifacts;
+mod cores;
+mod launches;
+mod secrets;
+mod sticky_disk;
+mod volumes;
