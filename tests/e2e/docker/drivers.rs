@@ -190,7 +190,9 @@ fn serves_files(agent: &Agent, job: &str) {
         "echo $NOMAD_TASK_NAME > /local/x; echo ok",
     ]);
     assert_eq!(seen, "ok\n");
-    let service = agent.api("/v1/service/files");
+    let service = eventually("the service is registered", || {
+        Some(agent.api("/v1/service/files")).filter(|found| found[0].is_object())
+    });
     let address = format!(
         "{}:{}",
         service[0]["Address"].as_str().unwrap(),

@@ -191,9 +191,13 @@ fn a_job_in_the_old_syntax_runs() {
             "{inside}"
         );
     }
-    let pong = agent.ok(&["alloc", "exec", &alloc, "redis-cli", "ping"]);
-    assert_eq!(pong.trim(), "PONG");
-    let address = agent.api("/v1/service/redis-cache");
+    eventually("the server answers", || {
+        let pong = agent.run(&["alloc", "exec", &alloc, "redis-cli", "ping"]);
+        (pong.stdout.trim_ascii() == b"PONG").then_some(())
+    });
+    let address = eventually("the service is registered", || {
+        Some(agent.api("/v1/service/redis-cache")).filter(|found| found[0].is_object())
+    });
     let (host, port) = (
         address[0]["Address"].as_str().unwrap(),
         address[0]["Port"].as_u64().unwrap(),
@@ -228,7 +232,9 @@ fn logs_files_and_exec_work_for_a_running_task() {
     });
     assert_eq!(lines(&["-tail", "-n", "2", &alloc]), "line 4\nline 5\n");
     assert_eq!(lines(&["-c", "7", "-tail", &alloc]), "line 5\n");
-    assert_eq!(lines(&["-stderr", &alloc]), "wrong\n");
+    eventually("its error is in the log", || {
+        (lines(&["-stderr", &alloc]) == "wrong\n").then_some(())
+    });
     assert_eq!(
         lines(&["-task", "t", "-job", "talk"]),
         "line 1\nline 2\nline 3\nline 4\nline 5\n"

@@ -6,11 +6,21 @@ use serde_json::Value;
 
 use super::{Agent, eventually};
 
+/// Spares a job the ten seconds for which a deployment watches a running allocation by default. A job
+/// with its own `update` block stays as it is.
+pub fn healthy_at_once(job: &str) -> String {
+    if job.contains("update {") {
+        return job.to_owned();
+    }
+    let (rest, _) = job.rsplit_once('}').unwrap();
+    format!("{rest}\nupdate {{\n  min_healthy_time = \"0s\"\n}}\n}}\n")
+}
+
 impl Agent {
-    /// Runs a job, and waits for its deployment.
+    /// Runs a job, and waits for its deployment: see [`healthy_at_once`].
     #[track_caller]
     pub fn deploy(&self, job: &str) {
-        fs::write(self.path("job.hcl"), job).unwrap();
+        fs::write(self.path("job.hcl"), healthy_at_once(job)).unwrap();
         self.ok(&["job", "run", "job.hcl"]);
     }
 

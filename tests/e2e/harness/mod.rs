@@ -10,6 +10,7 @@ mod user;
 mod wait;
 
 pub use agent::{Agent, Role};
+pub use jobs::healthy_at_once;
 pub use process::Process;
 pub use user::{TUMEN, User};
 pub use wait::{LIMIT, eventually, observe};

@@ -64,7 +64,7 @@ impl Process {
 
     /// Starts a process whose output is read with [`line_with`](Self::line_with).
     pub fn piped(command: &mut Command) -> Self {
-        Self::start(command.stdout(Stdio::piped()))
+        Self::start(command.stdout(Stdio::piped()).stderr(Stdio::null()))
     }
 
     /// Waits for a line of the output that contains `text`.

@@ -5,12 +5,7 @@ use crate::harness::{Agent, eventually, example};
 #[test]
 fn a_job_is_scaled_within_its_limits_and_runs_its_actions() {
     let agent = Agent::dev("");
-    agent.submit(&example("actions.nomad.hcl"));
-    agent.running("notes");
-    eventually("the deployment has ended", || {
-        let latest = agent.api("/v1/job/notes/deployment");
-        (latest["Status"] == "successful").then_some(())
-    });
+    agent.deploy(&example("actions.nomad.hcl"));
     let refused = agent.refused(&["job", "scale", "notes", "4"]);
     assert!(
         refused.contains("greater than scaling policy maximum: 4 > 3"),
@@ -28,8 +23,12 @@ fn a_job_is_scaled_within_its_limits_and_runs_its_actions() {
     let policy = agent.ok(&["scaling", "policy", "info", id]);
     assert!(policy.contains("\"cooldown\": \"1m\""), "{policy}");
 
-    let newest = agent.ok(&["job", "action", "-job", "notes", "newest"]);
-    assert!(newest.contains("20"), "{newest}");
+    eventually("the action shows a note", || {
+        let newest = agent.run(&["job", "action", "-job", "notes", "newest"]);
+        String::from_utf8_lossy(&newest.stdout)
+            .contains("20")
+            .then_some(())
+    });
     let unknown = agent.refused(&["action", "-job", "notes", "oldest"]);
     assert!(unknown.contains("has no action \"oldest\""), "{unknown}");
     let status = agent.ok(&["job", "status", "notes"]);

@@ -8,9 +8,9 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use tumen_test_support::require;
 
-use crate::harness::eventually;
 use crate::harness::http::{get, get_json};
 use crate::harness::testnets::{Testnets, address};
+use crate::harness::{eventually, healthy_at_once};
 
 const JOB: &str = r#"
 job "cache" {
@@ -144,7 +144,7 @@ fn nodes_in_containers_support_the_same_commands() {
 
     // Tasks run in containers beside the nodes, and are reachable from the host.
     let job = nets.dir.path().join("cache.nomad.hcl");
-    fs::write(&job, JOB).unwrap();
+    fs::write(&job, healthy_at_once(JOB)).unwrap();
     nets.run(&format!("job run -address={http} {}", job.display()))
         .ok();
     let two_respond = || {

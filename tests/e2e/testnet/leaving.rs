@@ -4,10 +4,10 @@ use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::harness::eventually;
 use crate::harness::http::get_json;
 use crate::harness::process::processes_with;
 use crate::harness::testnets::{Testnets, address};
+use crate::harness::{eventually, healthy_at_once};
 
 #[test]
 fn a_leaving_client_is_drained_and_eligible_after_its_return() {
@@ -29,7 +29,7 @@ fn a_leaving_client_is_drained_and_eligible_after_its_return() {
          task \"t\" {{\n driver = \"raw_exec\"\n config {{\n command = \"/bin/sleep\"\n \
          args = [\"{mark}\"]\n }}\n resources {{\n cpu = 20\n memory = 20\n }}\n }}\n }}\n}}\n"
     );
-    fs::write(&job, text).unwrap();
+    fs::write(&job, healthy_at_once(&text)).unwrap();
     nets.run(&format!("job run -address={http} {}", job.display()))
         .ok();
     let allocs = || get_json(&format!("{http}/v1/job/sleeper/allocations"));

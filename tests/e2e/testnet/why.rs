@@ -3,7 +3,7 @@
 use std::fs;
 
 use regex::Regex;
-use tumen_test_support::{free_ports, root};
+use tumen_test_support::{free_ports, require, root};
 
 use crate::harness::eventually;
 use crate::harness::testnets::{Testnets, address};
@@ -32,6 +32,8 @@ fn normalize(text: &str) -> String {
 
 #[test]
 fn the_output_in_the_docs_matches() {
+    // For other users, `why` also names the drivers that need root.
+    require!(Root);
     let nets = Testnets::new();
     let up = "testnet up docs -clients=1 -driver=raw_exec";
     let http = address(nets.run(up).ok().split("\n\n").nth(1).unwrap());

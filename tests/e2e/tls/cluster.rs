@@ -7,7 +7,7 @@ use std::process::Stdio;
 use rustix::process::Signal;
 
 use super::certificates::Certificates;
-use crate::harness::{Agent, Role, User, eventually};
+use crate::harness::{Agent, Role, User, eventually, healthy_at_once};
 
 /// The example of a `tls` block, with the files of a role.
 fn mutual(made: &Certificates, role: &str) -> String {
@@ -48,7 +48,7 @@ fn a_cluster_with_mutual_tls_serves_those_with_its_certificates() {
 
     // Requests, streams and websockets, from a server to the client and from there to a server.
     let job = all[0].path("job.hcl");
-    std::fs::write(&job, JOB).unwrap();
+    std::fs::write(&job, healthy_at_once(JOB)).unwrap();
     let job = job.to_str().unwrap();
     let through_client = made.user(&all[3]);
     through_client.ok(&["job", "run", job]);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use super::secure::token;
-use crate::harness::{Agent, Role, User, eventually};
+use crate::harness::{Agent, Role, User, eventually, healthy_at_once};
 
 /// In a variable that the job below reads.
 const SECRET: &str = "canary-of-a-variable";
@@ -93,7 +93,7 @@ fn secrets_stay_where_they_belong() {
     let password = format!("password={SECRET}");
     admin.ok(&["var", "put", "nomad/jobs/canary", &password]);
     let job = agent.path("job.hcl");
-    std::fs::write(&job, JOB).unwrap();
+    std::fs::write(&job, healthy_at_once(JOB)).unwrap();
     admin.ok(&["job", "run", job.to_str().unwrap()]);
 
     let allocs = reader.try_api("/v1/job/canary/allocations").unwrap();
@@ -141,11 +141,11 @@ fn secrets_stay_where_they_belong() {
     let nobody = anybody.refused(&["job", "inspect", "canary"]);
     assert!(nobody.contains("Permission denied"), "{nobody}");
     // Not even managers read what only servers need.
-    let stored = admin
-        .try_api("/v1/vars?prefix=nomad/secure/authorities/")
-        .unwrap();
-    let authority = stored[0]["Path"].as_str().unwrap();
-    let refused = admin.refused(&["operator", "api", &format!("/v1/var/{authority}")]);
+    let ca = eventually("the CA is stored", || {
+        let stored = admin.try_api("/v1/vars?prefix=nomad/secure/authorities/")?;
+        Some(stored[0]["Path"].as_str()?.to_owned())
+    });
+    let refused = admin.refused(&["operator", "api", &format!("/v1/var/{ca}")]);
     assert!(refused.contains("Permission denied"), "{refused}");
 
     let mut public = Vec::new();
