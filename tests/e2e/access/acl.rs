@@ -380,7 +380,7 @@ fn streams_end_with_their_token() {
             alloc,
             "sh",
             "-c",
-            "echo begun; sleep 600",
+            "echo begun; exec sleep 600",
         ],
     ];
     let mut streams = streams.map(|args| {

@@ -48,11 +48,12 @@ fn python_nomad_works() {
 fn nomad_client_rs_works() {
     require!(NomadClientRs);
     let mut cargo = client("rust", "cargo");
-    // These describe Tumen's package. With them, ring and all that uses it would be built again.
+    // These belong to Tumen's tests. With them, ring and all that uses it would be built again.
     for (name, _) in std::env::vars() {
         if name.starts_with("CARGO_PKG_")
             || name.starts_with("CARGO_MANIFEST_")
             || name == "OUT_DIR"
+            || name == "RUSTC_BOOTSTRAP"
         {
             cargo.env_remove(name);
         }

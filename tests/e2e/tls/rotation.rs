@@ -84,14 +84,14 @@ fn authority_and_gossip_key_are_replaced_without_a_gap() {
     assert_eq!(authorities(&user).unwrap().len(), 2);
     all[client].start("secure = true");
     eventually("the node is ready", || user.has_ready_node());
-    eventually("nobody needs the old authority", || {
+    eventually("nobody needs the old CA", || {
         (authorities(&user)?.len() == 1).then_some(())
     });
     eventually("the client has the new gossip key", || {
         let members = user.try_api("/v1/agent/keyring/list")?;
         (members["NumNodes"] == 3 && gossip_key(&user)? != key).then_some(())
     });
-    eventually("the old authority is forgotten", || {
+    eventually("the old CA is forgotten", || {
         let now = std::fs::read(&file).ok()?;
         let old = String::from_utf8(before.clone()).unwrap();
         (!String::from_utf8(now).ok()?.contains(old.trim())).then_some(())
@@ -116,7 +116,7 @@ fn a_removed_server_knows_no_secret_any_more() {
             .unwrap()
             .to_string()
     };
-    let (old_authority, old_root) = (authorities(&user).unwrap()[0]["ID"].clone(), root_key());
+    let (old_ca, old_root) = (authorities(&user).unwrap()[0]["ID"].clone(), root_key());
     let own = all[0].name.clone();
     let refused = user.refused(&["server", "remove", "-yes", &own]);
     assert!(
@@ -127,7 +127,7 @@ fn a_removed_server_knows_no_secret_any_more() {
     let said = user.ok(&["server", "remove", "-yes", &name]);
     assert!(said.contains("certificates of a new authority"), "{said}");
     let now = authorities(&user).unwrap();
-    assert!(now.len() == 1 && now[0]["ID"] != old_authority, "{now:?}");
+    assert!(now.len() == 1 && now[0]["ID"] != old_ca, "{now:?}");
     eventually("it is refused", || {
         let reason = "the agent was removed from the cluster";
         gone.log().contains(reason).then_some(())

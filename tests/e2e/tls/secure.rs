@@ -104,10 +104,10 @@ fn commands_find_the_certificates_of_the_agent_on_their_machine() {
     assert!(user.ok(&["server", "members"]).contains("alive"));
 
     // As for users who may not read the files.
-    let authority = agent.path("data/tls/ca.pem");
-    std::fs::remove_file(&authority).unwrap();
+    let ca = agent.path("data/tls/ca.pem");
+    std::fs::remove_file(&ca).unwrap();
     let refused = user.refused(&["server", "members"]);
-    let path = authority.display().to_string();
+    let path = ca.display().to_string();
     assert!(
         refused.contains(&format!("could not read `{path}`")),
         "{refused}"

@@ -124,11 +124,9 @@ fn an_open_cluster_becomes_a_secure_one_without_a_gap() {
         user.has_ready_node()
     });
     // Programs with the addresses of before go on working, and others can use TLS there.
-    let authority = all[0].path("data/tls/ca.pem");
+    let ca = all[0].path("data/tls/ca.pem");
     let https = format!("https://{}", all[0].http);
-    let https = admin
-        .and("NOMAD_ADDR", &https)
-        .and("NOMAD_CACERT", &authority);
+    let https = admin.and("NOMAD_ADDR", &https).and("NOMAD_CACERT", &ca);
     https.ok(&["var", "get", "after"]);
     let mut plain = Agent::new(Role::Client(vec![all[0].serf]));
     plain.start("");
