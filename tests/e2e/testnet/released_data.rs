@@ -13,6 +13,10 @@ use crate::harness::{Agent, Role, eventually};
 /// What a restart changes: the log index of the newest change, and the contact to the leader.
 const CHANGING: &[&str] = &["Index", "KnownLeader", "LastContact"];
 
+/// How many answers are read between two looks at the nodes, and how often a server may start.
+const BATCH: usize = 4;
+const STARTS_MAX: usize = 80;
+
 /// The data directories of a server with ACLs, and its management token.
 const WITH_ACL: &str = "server-access";
 const MANAGEMENT_TOKEN: &str = "00000000-0000-4000-8000-000000000001";
@@ -138,15 +142,23 @@ impl Released {
         }
     }
 
-    /// The answers of a server to the same requests. `None` if its leader has
-    /// already noticed that the release's clients do not run, which changes them.
-    fn read_server(&self, server: &Agent) -> Option<Vec<Value>> {
-        let answers = self.of_server().map(|(path, _)| server.api(path)).collect();
-        let nodes = server.api("/v1/nodes");
-        let mut nodes = nodes.as_array().unwrap().iter();
-        nodes
-            .all(|node| node["Status"] != "disconnected")
-            .then_some(answers)
+    /// Compares the answers of a server, from number `next` on, until its leader notices that the
+    /// release's clients do not run, which changes them. Returns the number of the first unchecked one.
+    fn check_server(&self, server: &Agent, mut next: usize) -> usize {
+        let remaining: Vec<_> = self.of_server().skip(next).collect();
+        for batch in remaining.chunks(BATCH) {
+            let answers: Vec<Value> = batch.iter().map(|(path, _)| server.api(path)).collect();
+            let nodes = server.api("/v1/nodes");
+            let mut nodes = nodes.as_array().unwrap().iter();
+            if nodes.any(|node| node["Status"] == "disconnected") {
+                break;
+            }
+            for ((path, expected), actual) in batch.iter().zip(&answers) {
+                check(path, expected, actual, &self.shared);
+            }
+            next += batch.len();
+        }
+        next
     }
 
     /// Compares the answers of a client.
@@ -174,16 +186,15 @@ impl Released {
 /// Starts a server and a client with copies of their data, and compares what they answer with what
 /// the release did.
 fn compare(release: &str, name: &str) {
-    let started = (0..20).find_map(|_| {
+    // A leader waits only a second for its clients. On a slow machine, several copies share the work.
+    let mut next = 0;
+    let finished = (0..STARTS_MAX).find_map(|_| {
         let data = Released::unpack(release, name);
         let server = data.start_server(Agent::new(Role::Server));
-        let answers = data.read_server(&server)?;
-        Some((data, server, answers))
+        next = data.check_server(&server, next);
+        (next == data.of_server().count()).then_some((data, server))
     });
-    let (data, server, answers) = started.expect("a server that answers in time");
-    for ((path, expected), actual) in data.of_server().zip(&answers) {
-        check(path, expected, actual, &data.shared);
-    }
+    let (data, server) = finished.unwrap_or_else(|| panic!("only {next} answers came in time"));
     let of_client = data.dir.path().join("client");
     if of_client.exists() {
         let mut client = Agent::new(Role::Unset);
