@@ -12,6 +12,7 @@ use super::*;
 use crate::testing::{config, facts, spec};
 use tumen_env::Env;
 use tumen_rpc::node::{ExecInput, ExecOutput};
+use tumen_test_support::{Need, are_met};
 
 /// A driver with its own state directory and allocation.
 struct Fixture {
@@ -30,6 +31,9 @@ impl Fixture {
     }
 
     async fn with(options: DockerOptions) -> Option<Self> {
+        if !are_met(&[Need::Docker]) {
+            return None;
+        }
         let env = Env::real();
         let dir = tempfile::tempdir().unwrap();
         let node = NodeFacts {
@@ -39,13 +43,7 @@ impl Fixture {
         let token = CancellationToken::new();
         let driver = DockerDriver::new(env.clock.clone(), options, node.clone(), None, token);
         let found = driver.fingerprint().await;
-        if !found.healthy {
-            let ci = std::env::var("CI").is_ok_and(|ci| ci == "true");
-            assert!(!ci, "CI needs a Docker engine: {}", found.description);
-            eprintln!("skipped: {}", found.description);
-            return None;
-        }
-        make_images();
+        assert!(found.healthy, "{}", found.description);
         Some(Self {
             driver,
             dir,
@@ -124,19 +122,6 @@ impl Fixture {
         self.driver.detach().await;
         self.again().remove_orphans(&[]).await.unwrap();
     }
-}
-
-/// Creates the test images once.
-fn make_images() {
-    static MADE: std::sync::Once = std::sync::Once::new();
-    MADE.call_once(|| {
-        let script = tumen_test_support::root().join("tests/images.sh");
-        let made = std::process::Command::new("bash")
-            .arg(script)
-            .status()
-            .unwrap();
-        assert!(made.success(), "could not make the test images");
-    });
 }
 
 macro_rules! fixture {

@@ -68,9 +68,7 @@ mod tests {
 
     #[test]
     fn a_directory_in_memory_is_limited_and_can_be_removed() {
-        if !rustix::process::geteuid().is_root() {
-            return;
-        }
+        tumen_test_support::require!(Root, Mounts);
         let root = tempfile::tempdir().unwrap();
         fs::create_dir_all(root.path().join("a1/web/secrets")).unwrap();
         let dir = RootedPath::new(root.path(), "a1/web/secrets").unwrap();

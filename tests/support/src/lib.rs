@@ -1,12 +1,22 @@
-//! Shared by the tests of all crates.
+//! What the tests of all crates share.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics fails")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "a test that panics fails"
+)]
 
+mod ports;
 pub mod reference_page;
+mod require;
 
-pub fn root() -> &'static std::path::Path {
-    std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
-        .ancestors()
-        .nth(2)
-        .unwrap()
+use std::path::Path;
+
+pub use ports::free_ports;
+pub use require::{Need, RELEASES, are_met, released};
+
+/// The root of the repository.
+pub fn root() -> &'static Path {
+    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
+    own.ancestors().nth(2).unwrap()
 }
