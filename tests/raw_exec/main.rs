@@ -356,3 +356,16 @@ async fn a_task_leaves_the_cgroups_of_the_agent() {
     assert!(f.driver.stats(&handle).await.unwrap().memory_rss.unwrap() > 0);
     f.driver.destroy(&handle).await.unwrap();
 }
+
+#[tokio::test]
+async fn what_exec_has_started_ends_with_the_task() {
+    require!(Root, Cgroups);
+    let f = Fixture::new();
+    let handle = f.start("sleep 1000").await;
+    let (pid, _) = run(&f, &handle, "sleep 60 >/dev/null 2>&1 & echo $!", "").await;
+    // A process that has ended has no command line, even before it is reaped.
+    let command = || std::fs::read(format!("/proc/{}/cmdline", pid.trim())).unwrap_or_default();
+    assert_ne!(command(), b"");
+    f.driver.destroy(&handle).await.unwrap();
+    assert_eq!(command(), b"");
+}

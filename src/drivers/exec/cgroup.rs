@@ -9,6 +9,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
 use super::pinning::{inherit_cpuset, keep_off};
@@ -311,6 +312,17 @@ impl Cgroup {
         let dir = self.dirs.first().filter(|_| self.own)?;
         let text = fs::read_to_string(dir.join("cgroup.procs")).ok()?;
         Some(text.lines().filter_map(|pid| pid.parse().ok()).collect())
+    }
+
+    /// Kills the processes in the task's own group, except this one. Returns whether there were any.
+    pub(super) fn kill_others(&self) -> bool {
+        let mut others = self.processes().unwrap_or_default();
+        others.remove(&std::process::id().cast_signed());
+        // A process of another PID namespace is listed as 0.
+        let others = others.into_iter().filter_map(Pid::from_raw);
+        // An error means that it has ended.
+        let killed = others.filter(|pid| kill_process(*pid, Signal::KILL).is_ok());
+        killed.count() > 0
     }
 
     /// Whether the kernel has killed a process because the group had reached its memory limit.

@@ -157,9 +157,9 @@ fn run(dir: &Path) -> io::Result<()> {
     }
     report_launch(dir, leader)?;
     let status = child.wait()?;
-    kill_rest(leader)?;
-    while copies.recv_timeout(DRAIN_MAX).is_ok() {}
     let group = spec.cgroup.as_ref().map(|cgroup| &cgroup.group);
+    kill_rest(leader, group.cloned())?;
+    while copies.recv_timeout(DRAIN_MAX).is_ok() {}
     let exit = exit_record(status, group.is_some_and(Cgroup::had_oom_kill));
     clean_up(&spec);
     write_atomically(&dir.join(EXIT_FILE), &serde_json::to_vec(&exit)?)
@@ -192,8 +192,9 @@ fn adopt_orphans() {
     }
 }
 
-/// Kills what the command left running, and waits until it has ended.
-fn kill_rest(leader: Process) -> io::Result<()> {
+/// Kills what the command left running, and waits until it has ended. What `alloc exec` has started
+/// descends from the agent, and is found only in the task's cgroup.
+fn kill_rest(leader: Process, group: Option<Cgroup>) -> io::Result<()> {
     leader.kill_group();
     let (ended, all_ended) = mpsc::channel::<()>();
     let kill = move || {
@@ -203,6 +204,9 @@ fn kill_rest(leader: Process) -> io::Result<()> {
             if rustix::process::wait(WaitOptions::empty()).is_err() {
                 break;
             }
+        }
+        while group.as_ref().is_some_and(Cgroup::kill_others) {
+            thread::yield_now();
         }
         drop(ended);
     };
