@@ -62,7 +62,8 @@ fn released_bytes_are_read_and_written_as_they_were() {
     }
 }
 
-/// The release build of a0a4178 saved it, with ACLs, variables, quotas and every type of job.
+/// The release build of a0a4178 saved it, with ACLs, variables, quotas, every type of job, and
+/// request ids that have expired but are not removed yet.
 #[test]
 fn a_snapshot_of_level_5_keeps_its_bytes() {
     let archive = Archive::unpack(include_bytes!("../golden/cluster-a0a4178.snap")).unwrap();

@@ -302,7 +302,8 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
         deserialize_i128 "i128" visit_i128(|n| n.into());
         deserialize_u8 "u8" visit_u8(|n| n);
         deserialize_u16 "u16" visit_u16(|n| n.into());
-        deserialize_u32 "u32" visit_u32(|n| n.into());
+        // Some are positions in a list, which has one item.
+        deserialize_u32 "u32" visit_u32(|_n| 0);
         deserialize_u64 "u64" visit_u64(|n| n.into());
         deserialize_u128 "u128" visit_u128(|n| n.into());
         deserialize_f32 "f32" visit_f32(|n| n.into());
