@@ -357,7 +357,7 @@ fn build_tables(level: Level, dump: Dump) -> Tables {
         t.root_keys.put(key);
     }
     for completed in dump.requests {
-        t.requests.put(completed, dump.clock);
+        t.requests.restore(completed);
     }
     t
 }

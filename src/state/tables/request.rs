@@ -45,10 +45,15 @@ impl Requests {
         range.map(|(_, completed)| &**completed)
     }
 
-    /// Adds a result and removes those that are too old at `now` or too many.
-    pub fn put(&mut self, completed: CompletedRequest, now: Timestamp) {
+    /// Adds a result and removes none: a restored state keeps all that the other servers still have.
+    pub fn restore(&mut self, completed: CompletedRequest) {
         self.by_id.insert(completed.id, completed.index);
         self.by_index.insert(completed.index, Arc::new(completed));
+    }
+
+    /// Adds a result and removes those that are too old at `now` or too many.
+    pub fn put(&mut self, completed: CompletedRequest, now: Timestamp) {
+        self.restore(completed);
         while let Some((&index, oldest)) = self.by_index.get_min().map(|(k, v)| (k, v)) {
             if self.by_index.len() <= RETAINED_MAX && now.since(oldest.time) <= RETENTION {
                 break;
