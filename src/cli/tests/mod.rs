@@ -87,6 +87,8 @@ pub fn context(address: &str, out: impl Write + 'static) -> Ctx {
 
 /// Runs one line against the agent at `address`.
 fn run(line: &str, address: &str, input: &str) -> CommandOutput {
+    // The lines name files of the repository. All tests change to the same directory.
+    std::env::set_current_dir(tumen_test_support::root()).unwrap();
     let (out, err) = (Page::default(), Page::default());
     let mut ctx = context(address, out.clone());
     ctx.err = Out::new(Box::new(err.clone()), false);
