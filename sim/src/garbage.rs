@@ -1,8 +1,8 @@
 //! Feeds malformed input to everything that reads files, disks or the network. Errors are expected,
 //! but no panic, hang or unbounded use of memory.
 //!
-//! Every function accepts any bytes. `tests/garbage.rs` calls them with damaged samples, and
-//! `fuzz/` has a target for each.
+//! Every function accepts any bytes. `tests/simulations/garbage.rs` calls them with damaged samples,
+//! and `fuzz/` has a target for each.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

@@ -142,23 +142,3 @@ fn a_removed_server_knows_no_secret_any_more() {
     let current = std::fs::read_to_string(all[0].path("data/tls/authority.pem")).unwrap();
     assert!(!known.contains(current.split("PRIVATE KEY").nth(1).unwrap()));
 }
-
-#[test]
-fn a_removed_agent_is_forgotten_when_its_certificate_has_expired() {
-    let (_agents, user) = cluster(1, "certificate_ttl = \"30s\"");
-    let id = user.try_api("/v1/nodes").unwrap()[0]["ID"]
-        .as_str()
-        .unwrap()
-        .to_owned();
-    let key = gossip_key(&user).unwrap();
-    user.ok(&["node", "remove", "-force", &id]);
-    let removed = || user.try_api("/v1/vars?prefix=nomad/removed-agents/");
-    assert_eq!(removed().unwrap().as_array().unwrap().len(), 1);
-    eventually("it does not know the gossip key", || {
-        gossip_key(&user).filter(|new| *new != key)
-    });
-    eventually("it is forgotten", || {
-        removed()?.as_array()?.is_empty().then_some(())
-    });
-    assert_eq!(user.try_api("/v1/nodes").unwrap(), serde_json::json!([]));
-}

@@ -95,6 +95,35 @@ fn a_removed_client_needs_a_new_token() {
     });
 }
 
+/// Until then it is on the list of removed agents. It does not know the new gossip key.
+#[test]
+fn a_removed_agent_is_forgotten_when_its_certificate_has_expired() {
+    sim(secure_seed(), (1, 2), async |cluster: &mut Cluster| {
+        let removed = async |cluster: &Cluster| {
+            let list = ask(
+                cluster,
+                Method::GET,
+                "/v1/vars?prefix=nomad/removed-agents/",
+            )
+            .await;
+            list.unwrap().as_array().unwrap().len()
+        };
+        let [_, old_key] = new_secrets(cluster, 3, &[]).await;
+        let client = "c1".to_owned();
+        fault::inject(cluster, &Fault::RemoveClient { client }).await;
+        assert_eq!(removed(cluster).await, 1);
+        new_secrets(cluster, 2, &[old_key]).await;
+        let mut seconds = 0;
+        while removed(cluster).await > 0 {
+            seconds += 1;
+            assert!(seconds < 300, "it is not forgotten");
+            cluster.env.clock.sleep(Duration::from_secs(1)).await;
+        }
+        let nodes = ask(cluster, Method::GET, "/v1/nodes").await.unwrap();
+        assert_eq!(nodes.as_array().unwrap().len(), 1);
+    });
+}
+
 /// One agent after the other gets a certificate, and in the end all need one. No task is affected.
 #[test]
 fn an_open_cluster_becomes_a_secure_one() {
