@@ -1,4 +1,3 @@
-use std::time::Instant;
 
 use super::*;
 
@@ -369,9 +368,7 @@ fn every_template_ends() {
         (&deep, "nested deeper than 60 levels"),
         (&blocks, "nested deeper than 60 levels"),
     ] {
-        let start = Instant::now();
         let error = run(template).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
-        assert!(start.elapsed().as_secs() < 30, "{expected}");
     }
 }

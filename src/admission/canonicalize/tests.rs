@@ -1,7 +1,6 @@
 //! Compares canonicalized jobs with captured responses of Nomad, and tests intended differences.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -17,7 +16,7 @@ use tumen_model::service::CheckKind;
 
 fn fixture(name: &str) -> Value {
     let folder = tumen_test_support::root().join("tests/fixtures/parse");
-    let text = std::fs::read_to_string(PathBuf::from(folder).join(name)).unwrap();
+    let text = std::fs::read_to_string(folder.join(name)).unwrap();
     serde_json::from_str(&text).unwrap()
 }
 

@@ -15,6 +15,7 @@ pub struct TestAuthority {
 }
 
 impl TestAuthority {
+    #[expect(clippy::new_without_default, reason = "each is another CA")]
     pub fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let name = dir.path().display().to_string();
