@@ -140,9 +140,16 @@ pub fn frame_and_messages(bytes: &[u8]) {
 
 /// Reads a snapshot of the state.
 pub fn saved_state(bytes: &[u8]) {
-    drop(State::dump_level(bytes));
-    drop(State::contents(bytes));
-    drop(State::restore(bytes));
+    // With a wrong checksum, which ends the header, the rest is not even looked at.
+    let mut summed = bytes.to_vec();
+    if let Some((header, body)) = summed.split_at_mut_checked(10) {
+        header[6..].copy_from_slice(&crc32c::crc32c(body).to_le_bytes());
+    }
+    for bytes in [bytes, &summed] {
+        drop(State::dump_level(bytes));
+        drop(State::contents(bytes));
+        drop(State::restore(bytes));
+    }
 }
 
 /// A server and a client that receive malformed input, and their disks.

@@ -377,6 +377,25 @@ impl<const LEVEL: u16> UnitSince<LEVEL> {
     }
 }
 
+/// Reads a field that makes its type recursive: `#[serde(deserialize_with = "nested")]`. Postcard has
+/// no limit of depth, and would overflow the stack.
+pub(crate) fn nested<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    from: D,
+) -> Result<T, D::Error> {
+    /// Jobs arrive as JSON, whose parser stops at 128.
+    const DEPTH_MAX: u32 = 200;
+    thread_local!(static DEPTH: Cell<u32> = const { Cell::new(0) });
+
+    let depth = DEPTH.get();
+    if depth == DEPTH_MAX {
+        return Err(D::Error::custom("a value is nested too deeply"));
+    }
+    DEPTH.set(depth + 1);
+    let content = T::deserialize(from);
+    DEPTH.set(depth);
+    content
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -53,6 +53,28 @@ fn feed(name: &str, inputs: u64, samples: &[Vec<u8>], mut target: impl FnMut(&[u
     }
 }
 
+/// `tests/fixtures/fuzz` has a folder for each target of `fuzz/` that has found something.
+#[test]
+fn what_the_fuzzers_have_found_is_handled() {
+    let found = fs::read_dir(tumen_test_support::root().join("tests/fixtures/fuzz")).unwrap();
+    for name in found.map(|folder| folder.unwrap().file_name().into_string().unwrap()) {
+        let target: fn(&[u8]) = match name.as_str() {
+            "agent_file" => garbage::agent_file,
+            "docker_response" => |bytes| FakeDocker::new().check_driver(bytes),
+            "frame_and_messages" => garbage::frame_and_messages,
+            "job_file" => garbage::job_file,
+            "job_request" => garbage::job_request,
+            "route_tags" => garbage::route_tags,
+            "saved_state" => garbage::saved_state,
+            "template" => garbage::template,
+            other => panic!("{other} is no target"),
+        };
+        for input in samples(&[&format!("tests/fixtures/fuzz/{name}")], "") {
+            target(&input);
+        }
+    }
+}
+
 #[test]
 fn damaged_job_files_are_handled() {
     let samples = samples(&["examples", "tests/fixtures/parse"], ".hcl");

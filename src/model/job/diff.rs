@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::level::nested;
 use serde::{Deserialize, Serialize};
 
 mod annotate;
@@ -75,6 +76,7 @@ pub struct ObjectDiff {
     pub kind: DiffKind,
     pub name: String,
     pub fields: Vec<FieldDiff>,
+    #[serde(deserialize_with = "nested")]
     pub objects: Vec<ObjectDiff>,
 }
 

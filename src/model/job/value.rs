@@ -6,6 +6,8 @@ use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::level::nested;
+
 /// A value of any shape, with map keys in the order written.
 ///
 /// Its derived form is that of a Rust enum, for postcard; [`plain_json`] is its form in JSON.
@@ -17,8 +19,8 @@ pub enum ConfigValue {
     Int(i64),
     Float(f64),
     String(String),
-    List(Vec<ConfigValue>),
-    Map(Vec<(String, ConfigValue)>),
+    List(#[serde(deserialize_with = "nested")] Vec<ConfigValue>),
+    Map(#[serde(deserialize_with = "nested")] Vec<(String, ConfigValue)>),
 }
 
 impl ConfigValue {
@@ -160,5 +162,20 @@ impl<'de> Visitor<'de> for PlainJsonVisitor {
             entries.push((key, value));
         }
         Ok(ConfigValue::Map(entries))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_values_are_nested_deeper_than_json_can_be_but_not_without_end() {
+        // A list with one item, and a map with one entry whose key is empty.
+        for level in [&[5, 1][..], &[6, 1, 0]] {
+            let nested = |depth| [level.repeat(depth), vec![0]].concat();
+            postcard::from_bytes::<ConfigValue>(&nested(1_000_000)).unwrap_err();
+            postcard::from_bytes::<ConfigValue>(&nested(129)).unwrap();
+        }
     }
 }
