@@ -10,6 +10,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use hyper::Method;
 use serde_json::{Value, json};
 use tokio::sync::watch;
+
 use tumen_consensus as consensus;
 use tumen_consensus::{Consensus, ServerId};
 use tumen_env::sim::{SimEntropy, SimNetwork, SimWorld};

@@ -13,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
 use tumen_drivers::docker::{DockerDriver, DockerOptions};
 use tumen_drivers::{Driver, DriverState, LogTarget, NodeFacts, TaskHandle};
 use tumen_env::Clock;

@@ -15,6 +15,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
 use tumen_drivers::TaskPaths;
 use tumen_drivers::mock::MockDriver;
 use tumen_drivers::{

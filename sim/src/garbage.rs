@@ -15,6 +15,7 @@ use hyper::Method;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::{Builder, Runtime};
+
 use tumen_admission::canonicalize::CanonicalDefaults;
 use tumen_agent::config::settings::{self, Settings};
 use tumen_agent::config::{Config, HostInfo};

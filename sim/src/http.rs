@@ -10,6 +10,7 @@ use hyper::header::{CONNECTION, HOST};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
+
 use tumen_env::{Env, timeout};
 
 use crate::tokens::MANAGEMENT;

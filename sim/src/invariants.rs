@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+
 use tumen_consensus::{Consensus, Leadership, ServerId};
 use tumen_model::scheduling::resources::Amounts;
 use tumen_model::{

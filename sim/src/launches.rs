@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
 use tumen_model::{EvalTrigger, JobId};
 use tumen_state::Snapshot;
 

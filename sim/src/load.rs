@@ -7,6 +7,7 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
+
 use tumen_env::sim::SimEntropy;
 use tumen_env::{Task, spawn};
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+
 use tumen_agent::config::settings::{Place, Setting, Settings};
 use tumen_agent::config::{self, Config, flags};
 use tumen_agent::{Agent, BuildError};

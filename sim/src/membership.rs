@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use serde_json::Value;
+
 use tumen_consensus::ServerId;
 
 use crate::cluster::Cluster;

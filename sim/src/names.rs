@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RData, RecordType};
+
 use tumen_env::timeout;
 use tumen_model::service::ServiceHealth;
 use tumen_state::Snapshot;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use hyper::Method;
 use serde_json::{Value, json};
+
 use tumen_env::sim::SimEntropy;
 use tumen_env::{Entropy, Env};
 

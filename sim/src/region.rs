@@ -6,6 +6,7 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::Value;
 use tokio::sync::watch;
+
 use tumen_env::Env;
 
 use crate::cluster::Cluster;

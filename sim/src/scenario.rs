@@ -8,6 +8,7 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 use tokio::time::Instant;
+
 use tumen_env::Entropy;
 use tumen_env::sim::SimEntropy;
 use tumen_model::failpoints::Failpoint;

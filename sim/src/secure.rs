@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use serde_json::{Value, json};
+
 use tumen_agent::config::settings::{Place, Settings};
 use tumen_env::sim::SimEntropy;
 use tumen_env::tls::{Certificate, PemFile};

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+
 use tumen_env::Entropy;
 use tumen_env::sim::SimEntropy;
 

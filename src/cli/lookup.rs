@@ -3,12 +3,13 @@
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 
+use serde_json::Value;
+
 use super::context::Ctx;
 use super::error::{CommandError, ErrorContext};
 use super::http_client::{ApiError, Client, escape};
 use super::output::table;
 use super::{format, show};
-use serde_json::Value;
 use tumen_admission::draft::JobDraft;
 use tumen_dto::alloc::{AllocListStub, Allocation};
 use tumen_dto::deployment::Deployment;

@@ -1,11 +1,12 @@
 //! Task drivers: start, watch and stop the processes of tasks.
 //!
-//! **Owns** the trait [`Driver`] and its implementations: [`docker`], [`exec`] and [`mock`].
+//! **Owns** the trait [`Driver`] and its implementations: [`docker`], [`exec`] and [`mock`]; also
+//! what they share: the [`network`], the [`logs`] and the [environment](task_env) of a task.
 //! **Does not** decide when a task runs or restarts: the task runner does.
 //!
 //! A started task is represented by a [`TaskHandle`]: plain data that the client saves, and from
 //! which [`Driver::recover`] finds the task after a restart of the agent. In between, the driver
-//! writes the task's output into its log files (see [`logs`](crate::logs)).
+//! writes the task's output into its log files (see [`logs`]).
 //!
 //! `start` returns a handle. After a restart of the agent, `recover` must be called before any
 //! other method. `destroy` is the last call.

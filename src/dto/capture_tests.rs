@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::{acl, agent, alloc, client, deployment, eval, jobs, misc, node, operator, service};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+
+use crate::{acl, agent, alloc, client, deployment, eval, jobs, misc, node, operator, service};
 
 /// A captured exchange with status 200 and a complete JSON body.
 struct Exchange {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
 use tumen_env::files::archive::Archive;
 use tumen_model::Level;
 use tumen_model::level::Roots;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use serde_json::json;
+
 use tumen_consensus::Consensus;
 use tumen_model::{
     AllocClientStatus, Allocation, ClusterView, DeploymentStatus, JobStatus, NodeStatus,

@@ -1,5 +1,7 @@
 //! `namespace …`
 
+use serde_json::Value;
+
 use crate::api_config::GeneralFlags;
 use crate::cmd::job::StatusFlags;
 use crate::context::Ctx;
@@ -8,7 +10,6 @@ use crate::http_client::{Client, escape};
 use crate::json::FormatFlags;
 use crate::lookup::{self, Found};
 use crate::output::{Pairs, section, table};
-use serde_json::Value;
 use tumen_dto::misc::Namespace;
 
 const ATTEMPT: &str = "Error retrieving namespaces";

@@ -11,8 +11,7 @@ use tumen_env::task::backoff::Backoff;
 use tumen_model::{AllocClientStatus, Index, Node};
 use tumen_rpc::api::{Api, ClientAllocs, Query, read};
 
-use super::diff as alloc_diff;
-use super::diff::AllocChange;
+use super::diff::{self, AllocChange};
 use super::manager::AllocManager;
 use super::runner::ClientContext;
 use crate::Identity;
@@ -115,7 +114,7 @@ impl AllocPoller {
     fn apply(&self, wanted: &ClientAllocs) -> bool {
         self.context.alloc_sync.set_level(wanted.level);
         let mut received = true;
-        for change in alloc_diff::changes(wanted, &self.allocs.existing()) {
+        for change in diff::changes(wanted, &self.allocs.existing()) {
             match change {
                 AllocChange::Start(alloc) => self.allocs.start(alloc),
                 AllocChange::Update(alloc) => received &= self.allocs.update(alloc),

@@ -18,7 +18,8 @@ use tumen_model::operation::{NodeCredentials, RegisterServices, SetServices};
 use tumen_model::{AllocId, AllocUpdate, Level, ServiceHealth, ServiceRegistration};
 use tumen_rpc::api::{Api, ApiError, Op};
 
-use crate::{Identity, servers::call};
+use crate::Identity;
+use crate::servers::call;
 
 /// The first delay after a failed request, and the longest.
 const RETRY_DELAY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));

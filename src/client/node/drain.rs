@@ -14,8 +14,9 @@ use tumen_model::operation::{DrainNode, SetNodeEligibility};
 use tumen_model::{Eligibility, Index, Node, NodeId};
 use tumen_rpc::api::{Api, ApiError, Op, Query, read};
 
+use crate::Client;
+use crate::servers::call;
 use crate::state_db::StateDb;
-use crate::{Client, servers::call};
 
 /// How long one read of the node waits for a change.
 const READ_WAIT: Duration = Duration::from_secs(60);

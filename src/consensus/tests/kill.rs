@@ -8,13 +8,14 @@ use std::{
     time::Duration,
 };
 
-use crate::{Bootstrap, Config, Consensus, LogConfig, Peer, SnapshotPolicy};
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use crate::{Bootstrap, Config, Consensus, LogConfig, Peer, SnapshotPolicy};
 use tumen_env::Env;
 use tumen_model::{RequestId, Timestamp};
 use tumen_rpc::{ClusterToken, Pool};
 use tumen_state::{Change, Command, Store};
-use uuid::Uuid;
 
 /// Environment variable with the data directory of the process that is killed.
 const DIR: &str = "TUMEN_TEST_RAFT_DIR";

@@ -3,11 +3,6 @@
 //! Cancellation is cooperative: the task watches its token and ends by itself, never aborted
 //! halfway. A panic is logged once and returned to the owner.
 
-#![allow(
-    clippy::disallowed_methods,
-    reason = "this is the wrapper around spawn_blocking"
-)]
-
 pub mod backoff;
 pub mod process;
 pub(crate) mod runtime;
@@ -155,6 +150,10 @@ pub async fn blocking<T: Send + 'static>(
 }
 
 /// Not generic, so that tokio's task machinery is compiled once for all callers of [`blocking`].
+#[allow(
+    clippy::disallowed_methods,
+    reason = "this is the wrapper around spawn_blocking"
+)]
 async fn blocking_boxed(
     name: Name,
     work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,

@@ -8,6 +8,7 @@ use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio_tungstenite::tungstenite::Message;
+
 use tumen_env as env;
 use tumen_model::ConfigValue;
 use tumen_model::cluster::pool::NodePool;

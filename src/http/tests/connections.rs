@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::Limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::Limits;
 use tumen_env as env;
 use tumen_env::Env;
 

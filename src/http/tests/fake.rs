@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::{App, Limits};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde_json::json;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
+
+use crate::{App, Limits};
 use tumen_admission::canonicalize::CanonicalDefaults;
 use tumen_admission::draft::JobDraft;
 use tumen_admission::validate::validate;

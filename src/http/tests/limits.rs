@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::Limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::Limits;
 use tumen_env as env;
 use tumen_env::Conn;
 

@@ -1,4 +1,5 @@
-//! Tokens, policies and roles, as the replicated state contains them, and the requests for them.
+//! ACL tokens, policies and roles as the state stores them, and the requests for them. The
+//! submodules have capabilities, workload identities and single sign-on.
 
 pub mod access;
 pub mod claims;

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::level::nested;
 use serde::{Deserialize, Serialize};
+
+use crate::level::nested;
 
 mod annotate;
 mod between;

@@ -1,4 +1,5 @@
-//! The canonicalized job: every default is set, and every part is supported.
+//! The canonicalized job: every default is set, and every part is supported. The submodules have
+//! its blocks, and the diff of two versions.
 
 pub mod action;
 pub mod artifact;

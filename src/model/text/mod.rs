@@ -1,4 +1,5 @@
-//! Text files as people save them, and booleans as they write them.
+//! Small languages and formats: durations, versions, cron, filters. This module itself normalises
+//! text files and parses booleans.
 
 pub mod address;
 pub(crate) mod closest_match;

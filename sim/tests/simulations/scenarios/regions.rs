@@ -1,6 +1,7 @@
 //! Several regions: they find each other, share tokens, deploy in order, and work on when cut off.
 
 use serde_json::Value;
+
 use tumen_sim::cluster::{controls_access, starts_old};
 use tumen_sim::http::send_request_with;
 use tumen_sim::region::Region;

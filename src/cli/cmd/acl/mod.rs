@@ -8,6 +8,9 @@ mod policy;
 mod role;
 mod token;
 
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
 use crate::api_config::GeneralFlags;
 use crate::context::Ctx;
 use crate::error::{CommandError, CommandResult, ErrorContext, OK};
@@ -15,8 +18,6 @@ use crate::http_client::escape;
 use crate::json::FormatFlags;
 use crate::output::table;
 use crate::spec_file;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 use tumen_dto::Rfc3339Time;
 
 commands! {
