@@ -39,7 +39,7 @@ pub struct Scenario {
     pub clients: u8,
     pub operators: u8,
     pub steps: Vec<Step>,
-    /// Active from the first fault on. Requires the feature `bugs`.
+    /// Active from the first fault on. Requires debug assertions.
     pub failpoint: Option<Failpoint>,
 }
 
