@@ -86,8 +86,8 @@ pub enum Fault {
     ReplaceDisk {
         machine: String,
     },
-    /// A server is cut off from the others for a while, in which a client restarts and may find it
-    /// first. Then the network is healed.
+    /// A server is cut off from the others for a while, in which a client restarts and reaches no
+    /// other. Then the network is healed.
     RestartBehind {
         server: String,
         client: String,
@@ -231,13 +231,19 @@ pub async fn inject(cluster: &mut Cluster, fault: &Fault) {
             membership::replace_disk(cluster, &resolve(machine)).await
         }
         Fault::RestartBehind { server, client } => {
-            for other in cluster.names('s').iter().filter(|other| *other != server) {
+            let mut others = cluster.names('s');
+            others.retain(|other| other != server);
+            for other in &others {
                 cluster.cut(server, other);
             }
             // Time for writes that the server does not get, and for reads from it.
             cluster.env.clock.sleep(Duration::from_secs(4)).await;
+            // A client that has a choice leaves a server without a leader at its first response.
+            for other in &others {
+                cluster.cut(client, other);
+            }
             restart(cluster, client).await;
-            cluster.env.clock.sleep(Duration::from_secs(2)).await;
+            cluster.env.clock.sleep(Duration::from_secs(4)).await;
             cluster.heal();
         }
         Fault::DeafLeader { ms: duration } => {
