@@ -6,6 +6,11 @@
 //! [`show`], [`output`] and [`format`] convert to text. Data is printed to standard output, errors
 //! and hints to standard error.
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "commands run outside of the agent: they read the clock and open connections"
+)]
+
 mod api_config;
 mod cmd;
 mod completion;

@@ -10,6 +10,11 @@
 //! [`action`] controls nodes and injects faults. Nodes run in their own sessions and survive the
 //! command that started them; later commands find them through the files in the registry.
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "testnets and the demo run outside of agents, and use real sockets and clocks"
+)]
+
 pub mod action;
 pub mod address;
 pub mod api;
