@@ -18,7 +18,6 @@ RETRIED_MAX=2
 programs=${CARGO_TARGET_DIR:-target}/debug
 scratch=$(mktemp -d)
 background=
-trap '[ -z "$background" ] || kill -- "-$background" 2>/dev/null; rm -rf "$scratch"' EXIT
 export TUMEN_SKIPPED=$scratch/skipped
 retried=()
 
@@ -43,7 +42,7 @@ run_tests() {
   done
 }
 
-report() {
+summary() {
   step 'summary'
   [ "$mode" = --all ] ||
     echo 'Left out: the end-to-end tests, the simulations and the tours. --all runs them.'
@@ -53,13 +52,23 @@ report() {
   else
     echo 'Skipped: none.'
   fi
-  echo "Passed only at the second try: ${#retried[@]}."
+  echo "Passed only at the second try: ${#retried[@]} (at most $RETRIED_MAX may)."
   [ "${#retried[@]}" = 0 ] || printf '  %s\n' "${retried[@]}"
-  if [ "${#retried[@]}" -gt "$RETRIED_MAX" ]; then
-    echo "That is more than $RETRIED_MAX: each is a bug of the test or of the program." >&2
-    exit 1
-  fi
 }
+
+finish() {
+  local status=$?
+  [ -z "$background" ] || kill -- "-$background" 2>/dev/null || true
+  [ "${#retried[@]}" -le "$RETRIED_MAX" ] || status=1
+  if [ "$mode" != --build ]; then
+    summary
+    [ "$status" = 0 ] && echo 'The check passed.' || echo 'The check FAILED.'
+  fi
+  rm -rf "$scratch"
+  exit "$status"
+}
+
+trap finish EXIT
 
 step 'format'
 cargo fmt --all --check
@@ -69,7 +78,6 @@ if [ -z "$mode" ]; then
   run_tests --workspace --exclude tumen-sim --lib --test layering --test released
   step 'lints'
   lint
-  report
   exit
 fi
 
@@ -106,6 +114,4 @@ status=0
 wait "$background" || status=$?
 background=
 cat "$scratch/background"
-[ "$status" = 0 ] || exit "$status"
-
-report
+exit "$status"
