@@ -11,7 +11,7 @@ use tumen_env::tls::{self, ClientConfig, Identity, RootCertStore};
 /// The flags for agents that speak TLS.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct TlsFlags {
-    /// Certificate of the authority that verifies the agent [default: $NOMAD_CACERT, or the system's]
+    /// CA certificate that verifies the agent [default: $NOMAD_CACERT, or the system's]
     #[arg(long, value_name = "PATH")]
     pub ca_cert: Option<String>,
     /// Directory of such certificates [default: $NOMAD_CAPATH]
