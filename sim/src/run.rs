@@ -35,6 +35,18 @@ fn record_panics() {
     });
 }
 
+/// Adds log lines to the trace of the run on their thread. The subscriber is global: with one for
+/// each thread, a thread without a run disables a log line for all if it gets there first.
+fn record_logs() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        let logs = LogLayer(|| CURRENT_TRACE.with_borrow(Clone::clone));
+        let subscriber = tracing_subscriber::registry().with(logs.with_filter(LevelFilter::INFO));
+        tracing::subscriber::set_global_default(subscriber).expect("nobody else sets one");
+        tracing::callsite::rebuild_interest_cache();
+    });
+}
+
 /// The result of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SimResult {
@@ -54,6 +66,7 @@ pub fn run(
     scenario: impl AsyncFnOnce(&mut Cluster) + Send,
 ) -> SimResult {
     record_panics();
+    record_logs();
     let run = move || {
         getrandom::seed_this_thread(seed);
         let runtime = Builder::new_current_thread()
@@ -65,8 +78,6 @@ pub fn run(
         let entered = runtime.enter();
         let trace = Trace::start();
         CURRENT_TRACE.set(Some(trace.clone()));
-        let logs = LogLayer(trace.clone()).with_filter(LevelFilter::INFO);
-        let _logs = tracing::subscriber::set_default(tracing_subscriber::registry().with(logs));
         let finished = catch_unwind(AssertUnwindSafe(|| {
             runtime.block_on(async {
                 let mut cluster = Cluster::boot(seed, trace.clone(), servers, clients).await;
@@ -133,4 +144,20 @@ pub fn first_difference(one: &SimResult, other: &SimResult) -> Option<String> {
     }
     let (a, b) = (one.events.len(), other.events.len());
     (a != b).then(|| format!("one run has {a} events, the other {b}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_without_a_run_does_not_hide_log_lines() {
+        let log = || tracing::info!("both threads log this");
+        let result = sim(1, (1, 0), async |_: &mut Cluster| {
+            std::thread::scope(|scope| drop(scope.spawn(log)));
+            log();
+        });
+        let logged = result.events.iter().filter(|e| e.contains("both threads"));
+        assert_eq!(logged.count(), 1);
+    }
 }

@@ -62,19 +62,20 @@ impl Trace {
     }
 }
 
-/// Adds log lines to the trace, except for those of openraft, which contain real timestamps.
-pub(crate) struct LogLayer(pub(crate) Trace);
+/// Adds log lines to the trace that the function returns, except for those of openraft, which
+/// contain real timestamps.
+pub(crate) struct LogLayer(pub(crate) fn() -> Option<Trace>);
 
 impl<S: tracing::Subscriber> Layer<S> for LogLayer {
     fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
         let meta = event.metadata();
-        if meta.target().starts_with("openraft") {
+        let Some(trace) = self.0().filter(|_| !meta.target().starts_with("openraft")) else {
             return;
-        }
+        };
         let mut text = Fields::default();
         event.record(&mut text);
         let line = format!("{} {}:{}", meta.level(), meta.target(), text.0);
-        self.0.add("log", line);
+        trace.add("log", line);
     }
 }
 
