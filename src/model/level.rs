@@ -90,8 +90,10 @@ impl Level {
     pub const NETWORK_STATUS: Self = Self(4);
     /// Servers talk to those of other regions.
     pub const REGIONS: Self = Self(5);
+    /// Whether ACLs are enabled is part of the state, and requests between agents have a caller.
+    pub const CLUSTER_ACL: Self = Self(6);
     /// The newest level that this program knows.
-    pub const NEWEST: Self = Self(5);
+    pub const NEWEST: Self = Self(6);
 
     /// The level with this number, if this program knows it.
     pub fn new(number: u16) -> Result<Self, UnknownLevel> {

@@ -11,6 +11,7 @@ use super::quota::Quota;
 use crate::acl::claims::{self, ExtraClaims};
 use crate::acl::identity::Identity;
 use crate::cluster::pool;
+use crate::level::Since;
 use crate::text::glob::glob;
 
 /// The longest description, in bytes.
@@ -36,6 +37,10 @@ pub struct NamespaceSpec {
     pub optional_claims: ExtraClaims,
     pub create_index: Index,
     pub modify_index: Index,
+    /// The hosts, such as `shop.example.com` or `*.example.com`, that the ingress routes to its
+    /// services only.
+    #[serde(with = "Since::<6>")]
+    pub ingress_hosts: Vec<String>,
 }
 
 /// The task drivers and network modes that the jobs of a namespace may use.
