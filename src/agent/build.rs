@@ -6,7 +6,7 @@ mod peers;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use tumen_client as client;
@@ -23,11 +23,12 @@ use tumen_model::operation::NodeCredentials;
 use tumen_model::{Caller, MemberRecord, NodeId, ServerRole};
 use tumen_rpc::serve::Services;
 use tumen_rpc::{
-    AgentApi, Api, CallerApi, Gateway, JoinApi, Pool, RemoteApi, RemoteNodes, TaskSocket, gateways,
-    task_sockets,
+    AclStatus, AgentApi, Api, CallerApi, CallerNodes, Gateway, JoinApi, Permits, Pool, RemoteApi,
+    RemoteNodes, TaskSocket, gateways, task_sockets,
 };
 
 use self::peers::Peers;
+use super::acl::AclSwitch;
 use super::audit;
 use super::client_role::{self, ClientContext};
 use super::config::{Addrs, Config};
@@ -103,13 +104,27 @@ impl Agent {
         let server =
             replica.map(|r| r.serve(&builder.env, members, &peers.federation, &builder.process));
         let api = builder.api(server.as_ref(), &peers);
-        let node_api = as_node(&api, identity);
+        let node_api: Arc<dyn Api> = Arc::new(CallerApi::new(api.clone(), as_node(identity)));
+        // A server knows it from its state, a client from the servers.
+        let acl_status = match &server {
+            Some(server) => server.server.acl_status(),
+            None => builder.acl_of_client.subscribe(),
+        };
+        let acl = AclSwitch::new(&builder.config, acl_status.clone());
+        let permits = Permits::new(api.clone(), acl_status, builder.addrs.rpc);
         let (sockets, opened) = task_sockets();
         let (bridges, gateways) = gateways();
         let client = builder
-            .start_client(identity, &node_api, &peers, drivers, (sockets, bridges))
+            .start_client(
+                identity,
+                (&node_api, &permits),
+                &peers,
+                drivers,
+                (sockets, bridges),
+            )
             .await?;
-        let local = builder.local_agent(&gossip.0, &peers, server.as_ref(), client.as_ref());
+        let roles = (server.as_ref(), client.as_ref());
+        let local = builder.local_agent(&gossip.0, &peers, roles, (acl, &permits));
         let (own, process) = ((&builder.config, &builder.env), &builder.process);
         let name_server = client.as_ref().and_then(|client| {
             name_server::start(own, client, &node_api, &local, gateways, process)
@@ -118,7 +133,7 @@ impl Agent {
         let issuer = builder.issuer(server.as_ref());
         let (tunnels, from_regions) = federation::tunnel_listener(builder.addrs.rpc);
         let regions = (&peers.federation, tunnels);
-        let services = rpc_services(server.as_ref(), client.as_ref(), &local, &api, regions);
+        let services = rpc_services(roles.0, roles.1, &local, (&api, &permits), regions);
         let rpc = builder.serve_rpc(rpc, services, issuer.as_ref());
         let renewal = builder.renewal(issuer, server.as_ref(), &peers, &api);
         let own_api = match &server {
@@ -126,7 +141,7 @@ impl Agent {
             None => node_api.clone(),
         };
         let apis = (&api, own_api);
-        let app = builder.http_app(apis, &local, client.as_ref(), &peers.federation);
+        let app = builder.http_app(apis, &local, client.as_ref(), &peers.federation, permits);
         let http = builder.serve_http((http, opened, from_regions), app, renewal);
         let joiner = peers.joiner;
         let start_join = builder.config.join.once;
@@ -237,6 +252,8 @@ async fn join_once(joiner: &Joiner, addrs: &[String]) -> Result<(), BuildError> 
 /// The state that all build steps share.
 struct Builder {
     reloads: ReloadRequests,
+    /// What the client has heard about ACLs.
+    acl_of_client: watch::Sender<AclStatus>,
     config: Config,
     env: Env,
     /// The advertised addresses.
@@ -257,6 +274,9 @@ impl Builder {
         let dirs = dirs::create(&env, &config).await?;
         let config = secure::prepare(&env, &dirs, config, bound).await?;
         let tls = AgentTls::load(&env, &config)?;
+        if let Some(rpc) = tls.rpc.as_ref().filter(|_| config.secure) {
+            rpc.set_removed(secure::removed_agents(&env, &dirs));
+        }
         let audit = config.audit.as_ref().map(|audit| {
             let opened = audit::open(audit, &env.clock);
             let path = audit.file.path.clone();
@@ -285,6 +305,7 @@ impl Builder {
             tls,
             audit,
             reloads: ReloadRequests::new(),
+            acl_of_client: watch::Sender::default(),
         })
     }
 
@@ -357,7 +378,7 @@ impl Builder {
     async fn start_client(
         &self,
         identity: Option<Identity>,
-        api: &Arc<dyn Api>,
+        (api, permits): (&Arc<dyn Api>, &Permits),
         peers: &Peers,
         drivers: Option<Drivers>,
         (task_sockets, gateways): (mpsc::Sender<TaskSocket>, mpsc::Sender<Gateway>),
@@ -366,6 +387,7 @@ impl Builder {
             return Ok(None);
         };
         let nodes = RemoteNodes::new(self.pool.clone(), None, self.rpc_token.clone());
+        let nodes = Arc::new(nodes.with_permits(permits.clone()));
         let context = ClientContext {
             config: &self.config,
             env: &self.env,
@@ -373,12 +395,13 @@ impl Builder {
             addrs: self.addrs,
             store: self.store.clone(),
             api: api.clone(),
-            nodes: Arc::new(nodes),
+            nodes: Arc::new(CallerNodes::new(nodes, as_node(Some(identity)))),
             process: &self.process,
             drivers,
             gossip_transport: peers.gossip_transport.clone(),
             task_sockets,
             gateways,
+            acl_status: self.acl_of_client.clone(),
         };
         let client = client_role::start(settings, identity, context).await?;
         Ok(Some(client))
@@ -388,8 +411,8 @@ impl Builder {
         &self,
         gossip: &Gossip,
         peers: &Peers,
-        server: Option<&RunningServer>,
-        client: Option<&Client>,
+        (server, client): (Option<&RunningServer>, Option<&Client>),
+        (acl, permits): (AclSwitch, &Permits),
     ) -> Arc<dyn AgentApi> {
         let components = Components {
             env: self.env.clone(),
@@ -406,6 +429,8 @@ impl Builder {
             server: server.map(|s| s.server.clone()),
             reloads: self.reloads.clone(),
             client: client.cloned(),
+            acl,
+            permits: permits.clone(),
         };
         Arc::new(LocalAgent::new(&self.config, components))
     }
@@ -459,13 +484,12 @@ impl Builder {
     }
 }
 
-/// The API for the work of this node's client.
-fn as_node(api: &Arc<dyn Api>, identity: Option<Identity>) -> Arc<dyn Api> {
-    let caller = identity.map_or(Caller::Anonymous, |identity| {
+/// The caller for the work of this node's client.
+fn as_node(identity: Option<Identity>) -> Caller {
+    identity.map_or(Caller::Anonymous, |identity| {
         Caller::Node(NodeCredentials {
             node: identity.id,
             secret: identity.secret,
         })
-    });
-    Arc::new(CallerApi::new(api.clone(), caller))
+    })
 }

@@ -19,7 +19,7 @@ use tumen_model::cluster::host_network::HostNetwork;
 use tumen_model::cluster::node::{GossipTransport, NodeReserved};
 use tumen_model::job::connect::PROXY_DRIVER;
 use tumen_model::scheduling::resources::Amounts;
-use tumen_rpc::{Api, Gateway, Nodes, TaskSocket};
+use tumen_rpc::{AclStatus, Api, Gateway, Nodes, TaskSocket};
 
 use super::config::{Addrs, ClientConfig, Config};
 use super::dirs::Dirs;
@@ -43,6 +43,7 @@ pub(super) struct ClientContext<'a> {
     pub(super) gossip_transport: watch::Receiver<GossipTransport>,
     pub(super) task_sockets: mpsc::Sender<TaskSocket>,
     pub(super) gateways: mpsc::Sender<Gateway>,
+    pub(super) acl_status: watch::Sender<AclStatus>,
 }
 
 pub(super) async fn start(
@@ -63,6 +64,7 @@ pub(super) async fn start(
         gossip_transport,
         task_sockets,
         gateways,
+        acl_status,
     } = context;
     check_host_volumes(env, settings).await?;
     let facts = env.host.facts(&dirs.allocs).await;
@@ -90,6 +92,7 @@ pub(super) async fn start(
         identity,
         gossip_transport,
         task_sockets,
+        acl_status,
     };
     let config = client::Config {
         node: node_config(config, settings, addrs),

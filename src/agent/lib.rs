@@ -19,6 +19,7 @@
     )
 )]
 
+mod acl;
 mod audit;
 mod build;
 mod client_role;

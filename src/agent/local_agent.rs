@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use tumen_client::Client;
@@ -16,14 +17,15 @@ use tumen_env::{Env, LogRing, Metrics};
 use tumen_federation::Federation;
 use tumen_gossip::{Gossip, GossipError};
 use tumen_model::cluster::workers::{WorkerConfig, WorkerStatus};
-use tumen_model::{Member, MemberStatus, Members};
+use tumen_model::{Caller, Member, MemberStatus, Members};
 use tumen_rpc as rpc;
 use tumen_rpc::{
     AgentApi, AgentError, AgentInfo, Health, Inspection, KeyringOp, KeyringReport, LogFrames,
-    MemberTls, NodeError, Pool, RpcTls,
+    MemberTls, NodeError, Permits, Pool, RpcTls,
 };
 use tumen_server::Server;
 
+use super::acl::AclSwitch;
 use super::config::{Addrs, Config};
 use super::inspect::Inspector;
 use super::join::Joiner;
@@ -39,7 +41,10 @@ type Section = BTreeMap<String, String>;
 
 /// This agent, for `http` and for other agents.
 pub struct LocalAgent {
+    /// As it was when the agent started.
     info: Arc<AgentInfo>,
+    /// With what has changed since.
+    current: Mutex<Arc<AgentInfo>>,
     components: Components,
     members: watch::Receiver<Members>,
     inspector: Inspector,
@@ -64,6 +69,8 @@ pub(super) struct Components {
     pub server: Option<Server>,
     pub client: Option<Client>,
     pub reloads: ReloadRequests,
+    pub acl: AclSwitch,
+    pub permits: Permits,
 }
 
 impl LocalAgent {
@@ -114,9 +121,11 @@ impl LocalAgent {
             data_dir: components.data_dir.clone(),
             log_file: config.log_file.as_ref().map(|file| file.path.clone()),
         };
+        let info = Arc::new(info);
         Self {
             inspector,
-            info: Arc::new(info),
+            current: Mutex::new(info.clone()),
+            info,
             members: components.gossip.members(),
             components,
         }
@@ -198,13 +207,14 @@ impl LocalAgent {
         &self,
         member: Member,
         op: KeyringOp,
+        caller: &Caller,
     ) -> (String, Result<Vec<String>, String>) {
         let record = member.record;
         let result = if record.serf_addr == self.info.serf_addr {
             self.keyring(op).await.map_err(|e| e.to_string())
         } else {
-            let response =
-                rpc::keyring_at(&self.components.pool, record.rpc_addr, op, KEYRING_TIMEOUT);
+            let (pool, from) = (&self.components.pool, (&self.components.permits, caller));
+            let response = rpc::keyring_for(pool, from, record.rpc_addr, op, KEYRING_TIMEOUT);
             match response.await {
                 Ok(result) => result.map_err(|e| e.to_string()),
                 Err(error) => Err(error.to_string()),
@@ -236,14 +246,16 @@ impl AgentApi for LocalAgent {
     fn info(&self) -> Arc<AgentInfo> {
         let secure = self.components.secure.as_ref();
         let authority = secure.and_then(RpcTls::authority);
-        if authority == self.info.authority {
-            return self.info.clone();
+        let acl_enabled = self.components.acl.is_on();
+        let mut info = self.current.lock();
+        if (authority, acl_enabled) != (info.authority, info.acl_enabled) {
+            *info = Arc::new(AgentInfo {
+                authority,
+                acl_enabled,
+                ..(*self.info).clone()
+            });
         }
-        // It was replaced since the agent started.
-        Arc::new(AgentInfo {
-            authority,
-            ..(*self.info).clone()
-        })
+        info.clone()
     }
 
     fn node_meta(&self) -> BTreeMap<String, String> {
@@ -389,12 +401,16 @@ impl AgentApi for LocalAgent {
     }
 
     fn keyring_of_all(&self, op: KeyringOp) -> BoxFuture<'_, KeyringReport> {
+        self.keyring_of_all_for(op, Caller::Anonymous)
+    }
+
+    fn keyring_of_all_for(&self, op: KeyringOp, caller: Caller) -> BoxFuture<'_, KeyringReport> {
         async move {
             let members = self.members.borrow().clone();
             let alive = members
                 .into_values()
                 .filter(|m| m.status == MemberStatus::Alive);
-            let requests = alive.map(|m| self.keyring_of(m, op.clone()));
+            let requests = alive.map(|m| self.keyring_of(m, op.clone(), &caller));
             // Collected first, because the stream could not hold futures that borrow from its
             // closure.
             let requests: Vec<_> = requests.collect();

@@ -6,17 +6,19 @@ use super::server_role::RunningServer;
 use tumen_client::Client;
 use tumen_federation::{Federation, RegionService, TunnelSender};
 use tumen_rpc::serve::Services;
-use tumen_rpc::{AgentApi, AgentService, AgentStreams, Api, ApiService, ConnKind, NodeService};
+use tumen_rpc::{
+    AgentApi, AgentService, AgentStreams, Api, ApiService, ConnKind, NodeService, Permits,
+};
 
 /// The services on the rpc port.
 pub(super) fn rpc_services(
     server: Option<&RunningServer>,
     client: Option<&Client>,
     agent: &Arc<dyn AgentApi>,
-    api: &Arc<dyn Api>,
+    (api, permits): (&Arc<dyn Api>, &Permits),
     (federation, tunnels): (&Federation, TunnelSender),
 ) -> Services {
-    let local = Arc::new(AgentService::new(agent.clone()));
+    let local = Arc::new(AgentService::new(agent.clone()).with_permits(permits.clone()));
     let mut services = Services::new().with(ConnKind::Agent, local);
     if let Some(server) = server {
         let (own, forwarding) = (server.own.clone(), server.forwarding.clone());
@@ -35,10 +37,17 @@ pub(super) fn rpc_services(
             .with(ConnKind::Snapshot, server.consensus.service())
             .with(ConnKind::Api, Arc::new(api));
     }
-    let client = client.map(|client| Arc::new(NodeService::new(Arc::new(client.clone()))));
+    let client = client.map(|client| {
+        let service = NodeService::new(Arc::new(client.clone()));
+        Arc::new(service.with_permits(permits.clone()))
+    });
     if let Some(client) = &client {
         services = services.with(ConnKind::Node, client.clone());
     }
-    let (agent, api) = (agent.clone(), api.clone());
-    services.with_streams(Arc::new(AgentStreams { agent, api, client }))
+    services.with_streams(Arc::new(AgentStreams {
+        agent: agent.clone(),
+        api: api.clone(),
+        client,
+        permits: permits.clone(),
+    }))
 }

@@ -90,6 +90,7 @@ impl Replica {
             keystore: Keystore::open(env, &dirs.keystore).await?,
             acl: AclConfig {
                 reset_file: Some(dirs.keystore.with_file_name(ACL_RESET_FILE)),
+                starts_closed: config.secure,
                 ..config.acl.clone()
             },
             identities: config.identities.clone(),

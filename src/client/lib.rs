@@ -56,6 +56,7 @@ use tumen_env::files::store::StoreError;
 use tumen_env::{Env, Store, TaskSet};
 use tumen_model::cluster::node::GossipTransport;
 use tumen_model::{Index, Jwt, Namespace, Node, NodeId};
+use tumen_rpc::AclStatus;
 use tumen_rpc::TaskSocket;
 use tumen_rpc::api::Api;
 use tumen_rpc::node::Nodes;
@@ -103,7 +104,7 @@ pub struct Config {
     pub templates: TemplateConfig,
     /// Where the directories of created host volumes are.
     pub host_volumes_dir: PathBuf,
-    /// Whether tasks read the cluster's data with rights of their own.
+    /// Whether tasks read the cluster's data with rights of their own, whatever the cluster says.
     pub acl_enabled: bool,
     /// `None`: tasks do not use Vault.
     pub vault: Option<VaultConfig>,
@@ -127,6 +128,8 @@ pub struct Dependencies {
     pub gossip_transport: watch::Receiver<GossipTransport>,
     /// To the HTTP server, which serves the sockets of tasks.
     pub task_sockets: mpsc::Sender<TaskSocket>,
+    /// Where the client publishes whether its cluster has enabled ACLs.
+    pub acl_status: watch::Sender<AclStatus>,
 }
 
 /// Why a client could not start.
@@ -170,6 +173,7 @@ impl Client {
         let drivers = Arc::new(deps.drivers);
         let state_db = StateDb::new(deps.store);
         let last_index = state_db.last_index().await?;
+        deps.acl_status.send_replace(state_db.acl_status().await?);
         let networks = Arc::new(Networks::new(&drivers, deps.host_networks));
         let records = load_allocs(&state_db, &drivers, &networks, last_index).await?;
         let disk = disk_total_mb(&env, &config, &state_db, !records.is_empty()).await?;
@@ -202,6 +206,7 @@ impl Client {
             vault,
             template_config: Arc::new(config.templates.clone()),
             acl_enabled: config.acl_enabled,
+            acl_status: deps.acl_status,
             task_sockets: deps.task_sockets,
         };
         let allocs = AllocManager::new(context.clone(), tasks.clone(), config.gc_max_allocs);

@@ -19,6 +19,7 @@ use tumen_model::failpoints::Failpoint;
 use tumen_model::level::{DecodeError, decode_tagged, encode_tagged};
 use tumen_model::volume::CreatedVolume;
 use tumen_model::{AllocId, Allocation, Index, Jwt, SmallMap, TaskPhase, TaskState, Timestamp};
+use tumen_rpc::AclStatus;
 
 use crate::task::state::{SavedTaskState, TaskExit};
 use crate::task::templates::SavedFile;
@@ -28,6 +29,7 @@ const ALLOCS: &[u8] = b"client/alloc/";
 const EXITS: &[u8] = b"client/exit/";
 const TEMPLATES: &[u8] = b"client/template/";
 const LAST_INDEX: &[u8] = b"client/last_index";
+const ACL_ENABLED: &[u8] = b"client/acl_enabled";
 const LAST_CONTACT: &[u8] = b"client/heard";
 const DRAINED: &[u8] = b"client/left";
 const CLUSTER: &[u8] = b"client/cluster";
@@ -326,6 +328,16 @@ impl StateDb {
     /// Saves when a server last responded.
     pub async fn set_last_contact(&self, at: Timestamp) -> Result<(), StoreError> {
         self.put(LAST_CONTACT, at.0.to_be_bytes()).await
+    }
+
+    /// What the servers have last said about ACLs.
+    pub async fn acl_status(&self) -> Result<AclStatus, StoreError> {
+        let stored = self.store.get(ACL_ENABLED).await?;
+        Ok(stored.map_or(AclStatus::Unknown, |bytes| (bytes != [0]).into()))
+    }
+
+    pub async fn set_acl_enabled(&self, enabled: bool) -> Result<(), StoreError> {
+        self.put(ACL_ENABLED, [u8::from(enabled)]).await
     }
 
     /// The index of the newest response that was applied; 0: none.

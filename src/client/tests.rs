@@ -149,6 +149,7 @@ impl Api for FakeServers {
                         allocs,
                         cluster: None,
                         level: Level::NEWEST,
+                        acl_enabled: false,
                         unchanged: unchanged.iter().map(|alloc| alloc.id).collect(),
                     })
                 }
@@ -287,6 +288,7 @@ impl TestNode {
                 secret: Uuid::nil(),
             },
             gossip_transport: self.gossip_transport.subscribe(),
+            acl_status: watch::Sender::default(),
             task_sockets: tumen_rpc::task_sockets().0,
             host_networks: None,
         };

@@ -19,8 +19,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use tumen_env::{TaskSet, timeout};
 use tumen_model::text::address::IpRange;
-use tumen_rpc::CallerApi;
 use tumen_rpc::frame::RESPONSE_MAX;
+use tumen_rpc::{CallerApi, CallerNodes};
 
 use super::attempts::{Attempts, signs_in};
 use super::client_address::client_address;
@@ -72,11 +72,7 @@ impl RequestHandler {
         Self {
             headers: headers.collect(),
             origins: OriginPolicy::new(&info, loopback),
-            attempts: Attempts::new(if info.acl_enabled {
-                app.limits.sign_in_failures
-            } else {
-                0
-            }),
+            attempts: Attempts::new(app.limits.sign_in_failures),
             body_memory: Arc::new(Semaphore::new(app.limits.bodies_max as usize)),
             response_budget: ResponseBudget::new(app.limits.bodies_max),
             kept_json: KeptJson::default(),
@@ -182,6 +178,7 @@ impl RequestHandler {
             identity::authenticate(&*app.api, &caller).await?;
         }
         app.api = Arc::new(CallerApi::new(app.api, caller.clone()));
+        app.nodes = Arc::new(CallerNodes::new(app.nodes, caller.clone()));
         let upgrade = parts.extensions.remove::<OnUpgrade>();
         let (body, body_memory) = self.body(parts.uri.path(), body).await?;
         let params = Params::parse(parts.uri.query().unwrap_or_default());
@@ -211,6 +208,9 @@ impl RequestHandler {
 
     /// Returns an error for a guess of a token, or for an attempt to sign in, after too many others.
     async fn check_attempts(&self, request: &Parts, from: IpAddr) -> Result<(), HttpError> {
+        if !self.app.agent.info().acl_enabled {
+            return Ok(());
+        }
         let (path, now) = (request.uri.path(), self.app.env.clock.now());
         if signs_in(&request.method, path) {
             return self.attempts.check_address(now, from);

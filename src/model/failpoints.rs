@@ -45,6 +45,8 @@ pub enum Failpoint {
     NamesNotUpdated,
     /// A sidecar proxy is given instances whose checks fail.
     UnhealthyUpstream,
+    /// An agent obeys a client that shows no permit.
+    PermitNotNeeded,
 }
 
 impl Failpoint {
@@ -68,6 +70,7 @@ impl Failpoint {
         Self::OldItemsRestored,
         Self::NamesNotUpdated,
         Self::UnhealthyUpstream,
+        Self::PermitNotNeeded,
     ];
 
     /// Whether builds with this profile contain the failpoints.

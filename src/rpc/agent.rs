@@ -11,7 +11,7 @@ use super::{Inspection, LogFrames, NodeError};
 use tumen_env::{LogRing, Metrics};
 use tumen_model::cluster::workers::{WorkerConfig, WorkerStatus};
 use tumen_model::text::address::IpRange;
-use tumen_model::{Members, NodeId};
+use tumen_model::{Caller, Members, NodeId};
 
 /// One agent. `http` uses the one in its process, and reaches others over the pool.
 pub trait AgentApi: Send + Sync {
@@ -38,6 +38,10 @@ pub trait AgentApi: Send + Sync {
     fn keyring(&self, op: KeyringOp) -> BoxFuture<'_, Result<Vec<String>, AgentError>>;
     /// [`keyring`](Self::keyring) on every member.
     fn keyring_of_all(&self, op: KeyringOp) -> BoxFuture<'_, KeyringReport>;
+    /// [`keyring_of_all`](Self::keyring_of_all) for a caller, whose right the members check.
+    fn keyring_of_all_for(&self, op: KeyringOp, _caller: Caller) -> BoxFuture<'_, KeyringReport> {
+        self.keyring_of_all(op)
+    }
     /// The health of its client and its server, in this order; `None` without the role.
     fn health(&self) -> (Option<Health>, Option<Health>);
     /// Which agents of the cluster speak TLS on their rpc port.
@@ -96,7 +100,7 @@ pub struct AgentInfo {
     pub rpc_tls: bool,
     /// The SHA-256 hash of the authority's certificate, in secure clusters.
     pub authority: Option<[u8; 32]>,
-    /// Whether requests to this agent need a token.
+    /// Whether requests to this agent need a token: by its configuration, or by the cluster's state.
     pub acl_enabled: bool,
     /// Whether tasks use Vault.
     pub vault_enabled: bool,

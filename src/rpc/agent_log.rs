@@ -8,12 +8,13 @@ use futures_util::{FutureExt, StreamExt};
 use serde::{Deserialize, Serialize};
 
 use super::AgentApi;
-use super::api::{Api, Query, Read};
+use super::api::{Api, ApiError, Query, Read};
 use super::node::{NodeError, StreamFrame};
+use super::permits::Permits;
 use super::serve::{Request, StreamService};
 use super::services::{NodeService, decode, distrust, refuse, send_frames};
 use super::stream::RawStream;
-use super::wire::StreamRequest;
+use super::wire::{Permitted, StreamRequest};
 use tumen_env::LogRing;
 use tumen_env::telemetry::log::{Format, LogNext};
 use tumen_model::{Access, Caller};
@@ -24,8 +25,7 @@ pub struct LogOpen {
     /// The lowest level, such as `info`.
     pub level: String,
     pub json: bool,
-    /// The agent checks this caller's right itself: the certificate of a client gives no right to the
-    /// log of a server.
+    /// Who asks. It is sent only where there are no permits, and the agent then checks its right.
     pub caller: Caller,
 }
 
@@ -65,40 +65,71 @@ pub struct AgentStreams {
     /// The cluster, without any rights of the agent itself.
     pub api: Arc<dyn Api>,
     pub client: Option<Arc<NodeService>>,
+    pub permits: Permits,
 }
 
 impl AgentStreams {
-    async fn open_log(&self, open: LogOpen) -> Result<LogFrames, NodeError> {
-        if self.agent.info().acl_enabled {
-            let query = Query {
-                caller: distrust(open.caller.clone(), false),
-                ..Query::stale(Read::Authorize(Access::ReadAgent))
-            };
-            self.api
-                .read(query)
-                .await
-                .map_err(|error| NodeError::Failed(error.to_string()))?;
+    /// Opens the agent's log or an inspection.
+    async fn frames(
+        &self,
+        from: &Request,
+        received: Permitted<StreamRequest>,
+    ) -> Result<LogFrames, NodeError> {
+        let has_permit = received.permit.is_some();
+        let request = if has_permit {
+            self.permits.admit(from, received).await?
+        } else {
+            received.request
+        };
+        let (agent, api) = (&*self.agent, &*self.api);
+        match request {
+            StreamRequest::Log(open) => {
+                if !has_permit && agent.info().acl_enabled {
+                    authorize(api, open.caller.clone(), Access::ReadAgent).await?;
+                }
+                open.frames(agent.logs())
+            }
+            StreamRequest::Inspect(open) if has_permit => agent.inspect(open.what).await,
+            StreamRequest::Inspect(open) => open.frames(agent, api).await,
+            StreamRequest::Files(_) | StreamRequest::Exec(_) => Err(NodeError::NoPath),
         }
-        open.frames(self.agent.logs())
     }
+}
+
+/// Returns an error unless a caller that another agent names has a right.
+pub(super) async fn authorize(
+    api: &dyn Api,
+    caller: Caller,
+    access: Access,
+) -> Result<(), NodeError> {
+    let query = Query {
+        caller: distrust(caller, false),
+        ..Query::stale(Read::Authorize(access))
+    };
+    let checked = api.read(query).await;
+    checked.map(drop).map_err(|error| match error {
+        ApiError::Denied => NodeError::Denied(error.to_string()),
+        _ => NodeError::Failed(error.to_string()),
+    })
 }
 
 impl StreamService for AgentStreams {
     fn open(&self, request: Request, raw: RawStream) -> BoxFuture<'_, ()> {
         async move {
-            match (decode(&request, "stream request"), &self.client) {
-                (Ok(StreamRequest::Log(open)), _) => match self.open_log(open).await {
+            let received = decode::<Permitted<StreamRequest>>(&request, "stream request");
+            let for_agent = received.ok().filter(|received| {
+                matches!(
+                    received.request,
+                    StreamRequest::Log(_) | StreamRequest::Inspect(_)
+                )
+            });
+            match (for_agent, &self.client) {
+                (Some(received), _) => match self.frames(&request, received).await {
                     Ok(frames) => send_frames(frames, raw).await,
                     Err(error) => refuse(raw, error).await,
                 },
-                (Ok(StreamRequest::Inspect(open)), _) => {
-                    match open.frames(&*self.agent, &*self.api).await {
-                        Ok(frames) => send_frames(frames, raw).await,
-                        Err(error) => refuse(raw, error).await,
-                    }
-                }
-                (_, Some(client)) => client.open(request, raw).await,
-                (_, None) => refuse(raw, NodeError::NoPath).await,
+                (None, Some(client)) => client.open(request, raw).await,
+                (None, None) => refuse(raw, NodeError::NoPath).await,
             }
         }
         .boxed()

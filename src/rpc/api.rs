@@ -20,6 +20,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use tumen_model::acl::identity::{IntroductionRequest, PublicKeys, Token, TokenRequest};
+use tumen_model::acl::permit::{Permit, PermitScope};
 use tumen_model::acl::{AclObjects, AclRead};
 use tumen_model::cluster::autopilot::AutopilotConfig;
 use tumen_model::cluster::pool::NodePool;
@@ -247,6 +248,14 @@ pub enum Read {
     Replicated,
     /// How far this region is with a rollout of a multiregion job. → [`Body::Rollout`]
     Rollout(#[serde(with = "VariantSince::<5>")] JobKey, uuid::Uuid),
+    /// A permit for a request to another agent, if the caller has the right. → [`Body::Permit`]
+    Permit(#[serde(with = "VariantSince::<6>")] Box<PermitScope>),
+    /// Whether a permit is valid; if not, the error is [`ApiError::Denied`]. → [`Body::Permit`], the
+    /// same one
+    VerifyPermit(
+        #[serde(with = "VariantSince::<6>")] Box<PermitScope>,
+        Box<Permit>,
+    ),
 }
 
 /// The response to a [`Query`].
@@ -314,6 +323,7 @@ pub enum Body {
     },
     Replicated(#[serde(with = "VariantSince::<5>")] Box<Replicated>),
     Rollout(#[serde(with = "VariantSince::<5>")] Progress),
+    Permit(#[serde(with = "VariantSince::<6>")] Permit),
 }
 
 /// The Raft cluster as one server sees it.
@@ -385,6 +395,9 @@ pub struct ClientAllocs {
     /// Allocations that the client knows as they are.
     #[serde(with = "Since::<3>")]
     pub unchanged: Vec<AllocId>,
+    /// Whether the cluster has enabled ACLs.
+    #[serde(with = "HintSince::<6>")]
+    pub acl_enabled: bool,
 }
 
 pub use tumen_model::job::diff::DesiredUpdates;

@@ -5,10 +5,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::agent::AgentApi;
-use super::agent_log::LogFrames;
-use super::api::{Api, ApiError, Query, Read};
+use super::agent_log::{LogFrames, authorize};
+use super::api::{Api, ApiError};
 use super::node::NodeError;
-use super::services::distrust;
 use tumen_model::{Access, Caller};
 
 /// What an agent is asked for. The response is a stream of bytes. Append only.
@@ -56,7 +55,7 @@ impl Inspection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InspectionOpen {
     pub what: Inspection,
-    /// The inspected agent checks this caller's right itself, as for its log.
+    /// As in [`LogOpen`](super::LogOpen).
     pub caller: Caller,
 }
 
@@ -65,15 +64,7 @@ impl InspectionOpen {
     pub async fn frames(self, agent: &dyn AgentApi, api: &dyn Api) -> Result<LogFrames, NodeError> {
         let info = agent.info();
         if info.acl_enabled {
-            let query = Query {
-                caller: distrust(self.caller, false),
-                ..Query::stale(Read::Authorize(self.what.access()))
-            };
-            let checked = api.read(query).await;
-            checked.map_err(|error| match error {
-                ApiError::Denied => NodeError::Denied(error.to_string()),
-                _ => NodeError::Failed(error.to_string()),
-            })?;
+            authorize(api, self.caller, self.what.access()).await?;
         } else if self.what.needs_debug() && !info.debug_enabled {
             return Err(NodeError::Denied(format!(
                 "{}: agent {} has neither access control nor enable_debug",

@@ -27,6 +27,7 @@ pub mod handshake;
 mod inspection;
 mod join;
 pub mod node;
+mod permits;
 pub mod pool;
 mod pooled_conn;
 #[doc(hidden)]
@@ -36,6 +37,7 @@ mod remote_agent;
 mod remote_node;
 #[cfg(test)]
 mod remote_tests;
+mod rights;
 mod root_keys;
 pub mod serve;
 mod server_list;
@@ -56,7 +58,7 @@ pub use api::{
     Api, ApiError, Body, Call, CallResponse, Op, Query, QueryResponse, Read, Reply, TypedRead, read,
 };
 pub use call_error::CallError;
-pub use caller_api::CallerApi;
+pub use caller_api::{CallerApi, CallerNodes};
 pub use conn_limiter::{ConnLimiter, ConnPermit};
 pub use gateway::{Gateway, gateways};
 pub use handshake::{ClusterToken, ConnKind, Tokens};
@@ -65,9 +67,10 @@ pub use join::{
     JOIN_PROTOCOL, JoinApi, JoinCaller, JoinRequest, JoinResponse, Membership, request_join,
 };
 pub use node::{NodeApi, NodeError, NodeRequest, NodeResponse, Nodes};
+pub use permits::{AclStatus, Permits};
 pub use pool::Pool;
 pub use remote::{ForwardingApi, LeaderWatch, RemoteApi};
-pub use remote_agent::{keyring_at, members_at};
+pub use remote_agent::{keyring_at, keyring_for, members_at};
 pub use remote_node::request_node;
 pub use remote_node::{RemoteNode, RemoteNodes};
 pub use root_keys::{RootKeyApi, fetch_root_key, send_root_key};

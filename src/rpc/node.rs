@@ -1,7 +1,7 @@
 //! The API of one client: files, logs, commands, statistics and metadata.
 //!
-//! `client` implements [`NodeApi`]. Any agent can call it for any node, over the connection pool.
-//! Paths are relative to the allocation's directory and cannot leave it.
+//! `client` implements [`NodeApi`]. Other agents call it over the connection pool, with a
+//! [permit](tumen_model::acl::permit) where ACLs are enabled. Paths are relative to the allocation's directory and cannot leave it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ use tumen_model::level::{UnitSince, VariantSince};
 use tumen_model::traffic::{PeerTraffic, RouteTraffic};
 use tumen_model::usage::Sample;
 use tumen_model::volume::CreatedVolume;
-use tumen_model::{AllocId, NodeId, Timestamp};
+use tumen_model::{AllocId, Caller, NodeId, Timestamp};
 
 /// One client.
 pub trait NodeApi: Send + Sync {
@@ -37,6 +37,10 @@ pub trait NodeApi: Send + Sync {
 pub trait Nodes: Send + Sync {
     /// The client of node `id`: the local one, or the one at `rpc_addr`. Connects on first use.
     fn node(&self, id: NodeId, rpc_addr: SocketAddr) -> Arc<dyn NodeApi>;
+    /// [`node`](Self::node), for the requests of this caller.
+    fn node_for(&self, id: NodeId, rpc_addr: SocketAddr, _caller: &Caller) -> Arc<dyn NodeApi> {
+        self.node(id, rpc_addr)
+    }
     /// Opens the log of another agent, which need not be a client.
     fn agent_log(
         &self,

@@ -6,10 +6,12 @@ use super::{
     agent::{AgentError, KeyringOp},
     call_error::CallError,
     handshake::ConnKind,
+    permits::Permits,
     pool::Pool,
-    wire::{AgentRequest, AgentResponse},
+    rights::Guarded,
+    wire::{AgentRequest, AgentResponse, Permitted},
 };
-use tumen_model::Member;
+use tumen_model::{Caller, Member};
 
 /// The members that the agent at an rpc address knows.
 pub async fn members_at(
@@ -17,10 +19,8 @@ pub async fn members_at(
     addr: SocketAddr,
     limit: Duration,
 ) -> Result<Vec<Member>, CallError> {
-    match pool
-        .call(addr, ConnKind::Agent, &AgentRequest::Members, limit)
-        .await?
-    {
+    let request = Permitted::bare(AgentRequest::Members);
+    match pool.call(addr, ConnKind::Agent, &request, limit).await? {
         AgentResponse::Members(members) => Ok(members),
         AgentResponse::Keys(_) => Err(mismatch(addr)),
     }
@@ -33,10 +33,23 @@ pub async fn keyring_at(
     op: KeyringOp,
     limit: Duration,
 ) -> Result<Result<Vec<String>, AgentError>, CallError> {
-    match pool
-        .call(addr, ConnKind::Agent, &AgentRequest::Keyring(op), limit)
-        .await?
-    {
+    keyring_for(pool, (&Permits::NONE, &Caller::Anonymous), addr, op, limit).await
+}
+
+/// [`keyring_at`] for a caller.
+pub async fn keyring_for(
+    pool: &Pool,
+    (permits, caller): (&Permits, &Caller),
+    addr: SocketAddr,
+    op: KeyringOp,
+    limit: Duration,
+) -> Result<Result<Vec<String>, AgentError>, CallError> {
+    let request = AgentRequest::Keyring(op);
+    let request = match permits.obtain(caller, addr, request.needs()).await {
+        Ok(permit) => Permitted { request, permit },
+        Err(error) => return Ok(Err(AgentError::Failed(error.to_string()))),
+    };
+    match pool.call(addr, ConnKind::Agent, &request, limit).await? {
         AgentResponse::Keys(result) => Ok(result),
         AgentResponse::Members(_) => Err(mismatch(addr)),
     }

@@ -17,12 +17,14 @@ use super::{
         ExecInput, ExecOpen, ExecOutput, ExecStream, FrameStream, NodeApi, NodeError, NodeRequest,
         NodeResponse, Nodes, StreamOpen,
     },
+    permits::Permits,
     pool::Pool,
+    rights::Guarded,
     stream::{RawFrame, RawStream, STREAM_QUEUE, StreamFailure},
-    wire::{StreamOpened, StreamRequest},
+    wire::{Permitted, StreamOpened, StreamRequest},
 };
 use tumen_env::TaskSet;
-use tumen_model::{Level, NodeId};
+use tumen_model::{Caller, Level, NodeId};
 
 /// The timeout of a request to a client.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -39,6 +41,7 @@ pub struct RemoteNodes {
     pool: Pool,
     own: Option<(NodeId, Arc<dyn NodeApi>)>,
     streams: TaskSet,
+    permits: Permits,
 }
 
 impl RemoteNodes {
@@ -52,6 +55,20 @@ impl RemoteNodes {
             pool,
             own,
             streams: TaskSet::new(stop),
+            permits: Permits::NONE,
+        }
+    }
+
+    /// Sends permits with the requests.
+    pub fn with_permits(self, permits: Permits) -> Self {
+        Self { permits, ..self }
+    }
+
+    fn remote(&self, addr: SocketAddr, caller: &Caller) -> RemoteNode {
+        RemoteNode {
+            permits: self.permits.clone(),
+            caller: caller.clone(),
+            ..RemoteNode::new(self.pool.clone(), addr, self.streams.clone())
         }
     }
 }
@@ -62,7 +79,7 @@ impl Nodes for RemoteNodes {
         rpc_addr: SocketAddr,
         open: LogOpen,
     ) -> BoxFuture<'_, Result<FrameStream, NodeError>> {
-        let agent = RemoteNode::new(self.pool.clone(), rpc_addr, self.streams.clone());
+        let agent = self.remote(rpc_addr, &open.caller);
         async move { agent.frames(StreamRequest::Log(open)).await }.boxed()
     }
 
@@ -71,18 +88,18 @@ impl Nodes for RemoteNodes {
         rpc_addr: SocketAddr,
         open: InspectionOpen,
     ) -> BoxFuture<'_, Result<FrameStream, NodeError>> {
-        let agent = RemoteNode::new(self.pool.clone(), rpc_addr, self.streams.clone());
+        let agent = self.remote(rpc_addr, &open.caller);
         async move { agent.frames(StreamRequest::Inspect(open)).await }.boxed()
     }
 
     fn node(&self, id: NodeId, rpc_addr: SocketAddr) -> Arc<dyn NodeApi> {
+        self.node_for(id, rpc_addr, &Caller::Anonymous)
+    }
+
+    fn node_for(&self, id: NodeId, rpc_addr: SocketAddr, caller: &Caller) -> Arc<dyn NodeApi> {
         match &self.own {
             Some((own, node)) if *own == id => node.clone(),
-            Some(_) | None => Arc::new(RemoteNode::new(
-                self.pool.clone(),
-                rpc_addr,
-                self.streams.clone(),
-            )),
+            Some(_) | None => Arc::new(self.remote(rpc_addr, caller)),
         }
     }
 }
@@ -92,6 +109,8 @@ pub struct RemoteNode {
     pool: Pool,
     addr: SocketAddr,
     streams: TaskSet,
+    permits: Permits,
+    caller: Caller,
 }
 
 impl RemoteNode {
@@ -101,15 +120,22 @@ impl RemoteNode {
             pool,
             addr,
             streams,
+            permits: Permits::NONE,
+            caller: Caller::Anonymous,
         }
     }
 
-    async fn open(&self, request: &StreamRequest) -> Result<RawStream, NodeError> {
-        let mut raw = self
-            .pool
-            .open(self.addr, request, OPEN_TIMEOUT)
-            .await
-            .map_err(call_error)?;
+    async fn open(&self, mut request: StreamRequest) -> Result<RawStream, NodeError> {
+        let permit = self
+            .permits
+            .obtain(&self.caller, self.addr, request.needs());
+        let permit = permit.await?;
+        if let Some(caller) = request.caller_mut().filter(|_| permit.is_some()) {
+            *caller = Caller::Anonymous;
+        }
+        let request = Permitted { request, permit };
+        let raw = self.pool.open(self.addr, &request, OPEN_TIMEOUT).await;
+        let mut raw = raw.map_err(call_error)?;
         let first = match raw.recv.recv().await {
             Some(RawFrame::Data(bytes)) => bytes,
             Some(RawFrame::Failed(failure)) => return Err(stream_error(&failure)),
@@ -121,7 +147,7 @@ impl RemoteNode {
     }
 
     async fn frames(&self, request: StreamRequest) -> Result<FrameStream, NodeError> {
-        let raw = self.open(&request).await?;
+        let raw = self.open(request).await?;
         let (frames, stream) = mpsc::channel(STREAM_QUEUE);
         self.spawn(forward_items(raw, frames))?;
         Ok(stream)
@@ -153,7 +179,13 @@ impl NodeApi for RemoteNode {
                 NodeRequest::Restart { .. } => RESTART_TIMEOUT,
                 _ => REQUEST_TIMEOUT,
             };
-            request_node(&self.pool, self.addr, &request, limit).await
+            let permit = self
+                .permits
+                .obtain(&self.caller, self.addr, request.needs());
+            let permit = permit.await?;
+            let request = Permitted { request, permit };
+            let response = self.pool.call(self.addr, ConnKind::Node, &request, limit);
+            response.await.map_err(call_error)?
         }
         .boxed()
     }
@@ -164,7 +196,7 @@ impl NodeApi for RemoteNode {
 
     fn exec(&self, open: ExecOpen) -> BoxFuture<'_, Result<ExecStream, NodeError>> {
         async move {
-            let raw = self.open(&StreamRequest::Exec(open)).await?;
+            let raw = self.open(StreamRequest::Exec(open)).await?;
             let (input, inputs) = mpsc::channel(STREAM_QUEUE);
             let (outputs, output) = mpsc::channel(STREAM_QUEUE);
             self.spawn(async move {
@@ -179,14 +211,15 @@ impl NodeApi for RemoteNode {
     }
 }
 
-/// Sends a request to the client at the rpc address `addr`.
+/// Sends a request without a permit to the client at the rpc address `addr`.
 pub async fn request_node(
     pool: &Pool,
     addr: SocketAddr,
     request: &NodeRequest,
     limit: Duration,
 ) -> Result<NodeResponse, NodeError> {
-    let response = pool.call(addr, ConnKind::Node, request, limit).await;
+    let request = Permitted::bare(request);
+    let response = pool.call(addr, ConnKind::Node, &request, limit).await;
     response.map_err(call_error)?
 }
 

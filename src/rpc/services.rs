@@ -12,6 +12,7 @@ use super::{
     api::{Api, ApiError, Op, Query, QueryResponse},
     codec,
     node::{ExecInput, ExecOutput, ExecStream, NodeApi, NodeError, NodeRequest, StreamFrame},
+    permits::Permits,
     root_keys::RootKeyApi,
     serve::{Reject, Request, Service, StreamService},
     stream::{RawFrame, RawStream},
@@ -129,19 +130,29 @@ fn is_for_servers(request: &ApiRequest) -> bool {
 /// Serves connections of kind `Node` and `Stream` on a client.
 pub struct NodeService {
     node: Arc<dyn NodeApi>,
+    permits: Permits,
 }
 
 impl NodeService {
     pub fn new(node: Arc<dyn NodeApi>) -> Self {
-        Self { node }
+        let permits = Permits::NONE;
+        Self { node, permits }
+    }
+
+    /// Checks the permits of requests.
+    pub fn with_permits(self, permits: Permits) -> Self {
+        Self { permits, ..self }
     }
 }
 
 impl Service for NodeService {
     fn handle(&self, request: Request) -> BoxFuture<'_, Result<Bytes, Reject>> {
         async move {
-            let node_request: NodeRequest = decode(&request, "node request")?;
-            let response = self.node.request(node_request).await;
+            let received = decode(&request, "node request")?;
+            let response = match self.permits.admit::<NodeRequest>(&request, received).await {
+                Ok(admitted) => self.node.request(admitted).await,
+                Err(refusal) => Err(refusal),
+            };
             encode(&request, "node response", &response)
         }
         .boxed()
@@ -151,18 +162,27 @@ impl Service for NodeService {
 /// Serves connections of kind `Agent`, on every agent.
 pub struct AgentService {
     agent: Arc<dyn AgentApi>,
+    permits: Permits,
 }
 
 impl AgentService {
     pub fn new(agent: Arc<dyn AgentApi>) -> Self {
-        Self { agent }
+        let permits = Permits::NONE;
+        Self { agent, permits }
+    }
+
+    /// Checks the permits of requests.
+    pub fn with_permits(self, permits: Permits) -> Self {
+        Self { permits, ..self }
     }
 }
 
 impl Service for AgentService {
     fn handle(&self, request: Request) -> BoxFuture<'_, Result<Bytes, Reject>> {
         async move {
-            let response = match decode(&request, "agent request")? {
+            let received = decode(&request, "agent request")?;
+            let admitted = self.permits.admit(&request, received).await;
+            let response = match admitted.map_err(|refusal| Reject(refusal.to_string()))? {
                 AgentRequest::Members => {
                     AgentResponse::Members(self.agent.members().into_values().collect())
                 }
@@ -177,8 +197,11 @@ impl Service for AgentService {
 impl StreamService for NodeService {
     fn open(&self, request: Request, raw: RawStream) -> BoxFuture<'_, ()> {
         async move {
-            let opening = decode(&request, "stream request");
-            match opening {
+            let admitted = match decode(&request, "stream request") {
+                Ok(received) => self.permits.admit(&request, received).await,
+                Err(Reject(reason)) => Err(NodeError::BadRequest(reason)),
+            };
+            match admitted {
                 Ok(StreamRequest::Files(open)) => match self.node.stream(open).await {
                     Ok(mut frames) => {
                         send_frames(stream::poll_fn(move |cx| frames.poll_recv(cx)), raw).await
@@ -192,7 +215,7 @@ impl StreamService for NodeService {
                 Ok(StreamRequest::Log(_) | StreamRequest::Inspect(_)) => {
                     refuse(raw, NodeError::NoPath).await
                 }
-                Err(Reject(reason)) => refuse(raw, NodeError::BadRequest(reason)).await,
+                Err(error) => refuse(raw, error).await,
             }
         }
         .boxed()
@@ -200,6 +223,10 @@ impl StreamService for NodeService {
 }
 
 pub(super) async fn refuse(raw: RawStream, error: NodeError) {
+    let error = match error {
+        NodeError::Denied(text) if raw.level < Level::REGIONS => NodeError::Failed(text),
+        error => error,
+    };
     send(
         &raw.send,
         raw.level,

@@ -1,5 +1,6 @@
 //! Defines the messages on connections of kind `Api`, `Agent` and `Stream`. Append only.
-//! Connections of kind `Node` carry [`NodeRequest`](super::NodeRequest) itself.
+//! Connections of kind `Node` carry [`NodeRequest`](super::NodeRequest). All requests to a single
+//! agent are sent as [`Permitted`].
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -11,9 +12,28 @@ use super::{
     inspection::InspectionOpen,
     node::{ExecOpen, NodeError, StreamOpen},
 };
-use tumen_model::Member;
+use tumen_model::acl::permit::Permit;
 use tumen_model::cluster::root_key::RootKey;
-use tumen_model::level::VariantSince;
+use tumen_model::level::{HintSince, VariantSince};
+use tumen_model::{Caller, Member};
+
+/// A request to an agent, with the permit of its caller.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Permitted<T> {
+    pub request: T,
+    #[serde(with = "HintSince::<6>")]
+    pub permit: Option<Permit>,
+}
+
+impl<T> Permitted<T> {
+    /// A request without a permit.
+    pub fn bare(request: T) -> Self {
+        Self {
+            request,
+            permit: None,
+        }
+    }
+}
 
 /// A request to the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -64,6 +84,17 @@ pub enum StreamRequest {
     Exec(ExecOpen),
     Log(#[serde(with = "VariantSince::<4>")] LogOpen),
     Inspect(#[serde(with = "VariantSince::<5>")] InspectionOpen),
+}
+
+impl StreamRequest {
+    /// The caller, in the requests that name it where there are no permits.
+    pub(super) fn caller_mut(&mut self) -> Option<&mut Caller> {
+        match self {
+            Self::Log(open) => Some(&mut open.caller),
+            Self::Inspect(open) => Some(&mut open.caller),
+            Self::Files(_) | Self::Exec(_) => None,
+        }
+    }
 }
 
 /// Whether the other end opened the stream.

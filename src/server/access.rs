@@ -23,7 +23,10 @@ const CACHED_MAX: usize = 1000;
 /// Whether and how access is controlled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AclConfig {
+    /// Whether this server enables ACLs for its cluster. If not, it follows the cluster.
     pub enabled: bool,
+    /// Whether the server answers nothing by itself before it has heard from its cluster.
+    pub starts_closed: bool,
     /// The shortest and the longest time for which a token with an end may be valid.
     pub ttl: (Duration, Duration),
     /// How long expired tokens are kept.
@@ -40,6 +43,7 @@ impl Default for AclConfig {
     fn default() -> Self {
         Self {
             enabled: false,
+            starts_closed: false,
             ttl: (Duration::from_secs(60), Duration::from_secs(24 * 3600)),
             gc: Duration::from_secs(3600),
             reset_file: None,
@@ -51,7 +55,7 @@ impl Default for AclConfig {
 
 /// What a caller may do.
 #[derive(Clone, Debug)]
-pub(super) enum Rights {
+pub(crate) enum Rights {
     /// Everything, because access is not controlled.
     All,
     Limited(Arc<Acl>),
@@ -74,7 +78,7 @@ struct Parsed {
 impl Ctx {
     /// The rights of a caller. An unknown token, or one that has expired, is an error.
     pub(super) fn rights(&self, view: &Snapshot, caller: &Caller) -> Result<Rights, ApiError> {
-        if !self.acl.enabled {
+        if !self.enforces_acls(view) {
             return Ok(Rights::All);
         }
         Ok(match caller {
@@ -226,8 +230,6 @@ pub(super) fn policies_of(view: &Snapshot, token: &AclToken) -> Vec<String> {
 
 /// The node with these credentials.
 fn authenticate(view: &Snapshot, from: NodeCredentials) -> Result<NodeId, ApiError> {
-    let node = view
-        .node(from.node)
-        .filter(|node| node.secret == from.secret);
+    let node = view.authenticated_node(from);
     node.map(|node| node.id).ok_or(ApiError::Denied)
 }

@@ -22,6 +22,8 @@
 )]
 
 mod access;
+mod acl_status;
+mod admission;
 mod identity;
 pub mod leader;
 mod leader_contact;
@@ -62,7 +64,7 @@ use tumen_model::cluster::workers::{WorkerConfig, WorkerStatus};
 use tumen_model::scheduling::view::SchedulerConfig;
 use tumen_model::{ClusterView, EvalId, Level, MemberStatus, Members, Timestamp};
 use tumen_rpc::api::ApiError;
-use tumen_rpc::{LeaderWatch, Pool};
+use tumen_rpc::{AclStatus, ForwardingApi, LeaderWatch, Pool};
 use tumen_state::{Applied, Change, ChangeResult, Command, Snapshot};
 
 /// How long API calls wait for a new leader to start its tasks.
@@ -113,6 +115,7 @@ pub(crate) struct Ctx {
     pub acl: AclConfig,
     pub identities: IdentityConfig,
     pub acl_cache: AclCache,
+    pub acl_knowledge: acl_status::AclKnowledge,
     pub documents: ops::DocumentCache,
     pub secrets: Secrets,
 }
@@ -128,7 +131,7 @@ impl Server {
         acl: AclConfig,
         identities: IdentityConfig,
     ) -> Self {
-        Self {
+        let server = Self {
             ctx: Arc::new(Ctx {
                 time: SteadyClock::new(env.clock.clone()),
                 heartbeats: HeartbeatTracker::new(env.clock.clone()),
@@ -145,9 +148,17 @@ impl Server {
                 identities,
                 acl_cache: AclCache::default(),
                 documents: ops::DocumentCache::default(),
+                acl_knowledge: acl_status::AclKnowledge::default(),
                 secrets: Secrets::new(keystore),
             }),
-        }
+        };
+        server.ctx.publish_acl_status();
+        server
+    }
+
+    /// Whether the cluster has enabled ACLs, now and later.
+    pub fn acl_status(&self) -> watch::Receiver<AclStatus> {
+        self.ctx.acl_knowledge.published.subscribe()
     }
 
     /// The scheduler workers, which only work while this server leads.
@@ -191,6 +202,13 @@ impl Server {
             "leader contact",
             leader_contact::watch(self.ctx.clone()),
         );
+        leader::spawn(&always, "acl status", acl_status::publish(self.ctx.clone()));
+        if let Some(cluster) = &self.ctx.cluster {
+            let (env, pool) = (self.ctx.env.clone(), cluster.pool.clone());
+            let api = ForwardingApi::new(env, pool, Arc::new(self.clone()), self.leader_watch());
+            let settle = acl_status::settle(self.ctx.clone(), Arc::new(api));
+            leader::spawn(&always, "acl setting", settle);
+        }
         let mut leadership = self.ctx.raft.leadership();
         while !token.is_cancelled() {
             let now = leadership.borrow_and_update().clone();

@@ -7,6 +7,7 @@ use tumen_model::Index;
 use tumen_model::acl::access::Secret;
 use tumen_model::acl::sign_in::{AuthMethod, BindingRule};
 use tumen_model::acl::{AclPolicy, AclRole, AclToken, OneTimeToken};
+use tumen_model::level::VariantSince;
 
 /// A change of access control. Objects without a create index are new.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +28,13 @@ pub enum AclChange {
     Delete(AclGarbage),
     PutAuthMethod(Box<AuthMethod>),
     PutBindingRule(BindingRule),
+    SetEnabled(#[serde(with = "VariantSince::<6>")] bool),
+    /// Replaces objects by the same ones with newly encrypted secrets, unless they have changed.
+    Reseal {
+        #[serde(with = "VariantSince::<6>")]
+        tokens: Vec<AclToken>,
+        methods: Vec<AuthMethod>,
+    },
 }
 
 /// Objects to remove.

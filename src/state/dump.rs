@@ -100,7 +100,7 @@ pub(super) fn dump(t: &Tables) -> Vec<u8> {
         clock: t.clock,
         jobs: jobs.collect(),
         allocs: StoredAllocs(t.allocs.rows().map(|a| (**a).clone()).collect()),
-        nodes: t.nodes.rows().map(|n| (**n).clone()).collect(),
+        nodes: t.nodes.with_secrets().collect(),
         evals: t.evals.rows().map(|e| (**e).clone()).collect(),
         deployments: t.deployments.rows().map(|d| (**d).clone()).collect(),
         services: t.services.rows().cloned().collect(),
@@ -163,7 +163,7 @@ pub(super) fn restore_at(bytes: &[u8], level: Level, index: Index) -> Result<Tab
 pub(super) fn redact(bytes: &[u8], random: &dyn Fn() -> Uuid) -> Result<Vec<u8>, RestoreError> {
     let (level, mut dump) = decode(bytes)?;
     for token in &mut dump.acl.tokens {
-        token.secret.0 = random();
+        (token.secret.0, token.sealed) = (random(), None);
     }
     for node in &mut dump.nodes {
         node.secret = random();

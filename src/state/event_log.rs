@@ -202,6 +202,7 @@ impl Found {
         let without_secret = |token: &AclToken| {
             EventObject::AclToken(Box::new(AclToken {
                 secret: Secret(uuid::Uuid::nil()),
+                sealed: None,
                 ..token.clone()
             }))
         };

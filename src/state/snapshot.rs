@@ -18,6 +18,7 @@ use tumen_model::cluster::pool::NodePool;
 use tumen_model::cluster::root_key::RootKeyMeta;
 use tumen_model::job::JobSubmission;
 use tumen_model::namespace::NamespaceSpec;
+use tumen_model::operation::NodeCredentials;
 use tumen_model::quota::{Quota, QuotaAmounts, QuotaUsage};
 use tumen_model::scheduling::view::EvalReader;
 use tumen_model::scheduling::view::SchedulerConfig;
@@ -35,6 +36,20 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// The node with these credentials.
+    pub fn authenticated_node(&self, from: NodeCredentials) -> Option<Arc<Node>> {
+        let nodes = &self.tables.nodes;
+        nodes
+            .get(from.node)
+            .filter(|_| nodes.accepts(from))
+            .cloned()
+    }
+
+    /// Whether a registration has the secret, or its digest, as it is stored.
+    pub fn has_stored_secret(&self, node: &Node) -> bool {
+        self.tables.nodes.secret(node.id) == node.secret
+    }
+
     /// How many snapshots of exactly this state exist. Each keeps what has changed since in memory.
     #[doc(hidden)]
     pub fn holders(&self) -> usize {

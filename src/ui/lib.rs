@@ -43,7 +43,7 @@ use tokio::sync::Semaphore;
 
 use tumen_dto::page::{ACT, Page, PageRequest, Pages, RUN, decoded};
 use tumen_env::Env;
-use tumen_rpc::{AgentApi, Api, ApiError, CallResponse, CallerApi, Nodes};
+use tumen_rpc::{AgentApi, Api, ApiError, CallResponse, CallerApi, CallerNodes, Nodes};
 
 use layout::Layout;
 use live::LiveStream;
@@ -68,6 +68,7 @@ pub fn pages(ui: Ui) -> Pages {
         let (mut ui, streams) = (ui.clone(), streams.clone());
         if request.form.is_none() {
             ui.api = Arc::new(CallerApi::new(ui.api, request.caller.clone()));
+            ui.nodes = Arc::new(CallerNodes::new(ui.nodes, request.caller.clone()));
         }
         Box::pin(async move { ui.respond(request, streams).await })
     })

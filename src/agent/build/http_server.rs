@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use futures_util::future::OptionFuture;
 use tokio::sync::mpsc;
 
 use super::Builder;
+use crate::acl;
 use crate::secure::Renewal;
 use crate::subsystem::Subsystem;
 use tumen_client::Client;
@@ -12,7 +14,7 @@ use tumen_env::Listener;
 use tumen_federation::Federation;
 use tumen_http as http;
 use tumen_http::{App, OtherRegions};
-use tumen_rpc::{AgentApi, Api, NodeApi, RemoteNodes, TaskSocket};
+use tumen_rpc::{AgentApi, Api, NodeApi, Permits, RemoteNodes, TaskSocket};
 use tumen_ui::Ui;
 
 /// Where HTTP requests arrive: at the http port, from tasks, and from other regions.
@@ -29,10 +31,11 @@ impl Builder {
         local: &Arc<dyn AgentApi>,
         client: Option<&Client>,
         federation: &Federation,
+        permits: Permits,
     ) -> App {
         let own = client.map(|c| (c.node_id(), Arc::new(c.clone()) as Arc<dyn NodeApi>));
         let nodes = RemoteNodes::new(self.pool.clone(), own, self.rpc_token.clone());
-        let nodes = Arc::new(nodes);
+        let nodes = Arc::new(nodes.with_permits(permits));
         let ui = Ui {
             api: api.clone(),
             agent: local.clone(),
@@ -63,6 +66,10 @@ impl Builder {
         let push = http::push_metrics(app.clone(), push, token.clone());
         let tasks = http::serve_tasks(task_sockets, app.clone(), token.clone());
         let regions = http::serve_regions(tunnels, app.clone(), token.clone());
+        let warning = acl::warn_if_disabled(self.env.clone(), app.api.clone());
+        let warns = self.config.secure && !self.config.acl.enabled;
+        let warning = OptionFuture::from(warns.then_some(warning));
+        let warning = token.clone().run_until_cancelled_owned(warning);
         let serve = http::serve(self.tls.http_listener(listener), app, token.clone());
         let expiry = self.tls.clone().warn_of_expiry(token.clone());
         let stop = token.clone();
@@ -72,7 +79,7 @@ impl Builder {
             }
         };
         let run = async move {
-            tokio::join!(serve, tasks, regions, push, expiry, renew);
+            tokio::join!(serve, tasks, regions, push, expiry, renew, warning);
         };
         Subsystem::start("http", token, &self.process, run)
     }

@@ -1,5 +1,6 @@
 //! The files of a member of a secure cluster, below the data directory.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use tumen_env::Env;
@@ -59,6 +60,18 @@ impl Files {
     /// Remembers that the whole cluster requires TLS.
     pub(super) async fn require(&self) -> Result<(), FsError> {
         self.replace("required", String::new()).await
+    }
+
+    /// The names of the removed agents; see [`Trust::removed`](trust::Trust::removed).
+    pub(super) fn removed(&self) -> BTreeSet<String> {
+        let file = self.read(&self.dir.join("removed"));
+        let text = file.map(|file| file.text()).unwrap_or_default();
+        text.lines().map(str::to_owned).collect()
+    }
+
+    pub(super) async fn save_removed(&self, names: &BTreeSet<String>) -> Result<(), FsError> {
+        let lines = names.iter().map(|name| format!("{name}\n"));
+        self.replace("removed", lines.collect()).await
     }
 
     /// The gossip keys at the last change, one a line and the one in use first.

@@ -51,7 +51,7 @@ impl Follower<'_> {
                 continue;
             };
             index = changed;
-            let removed: RemovedAgents = trust.removed.iter().cloned().collect();
+            let removed = self.removed(&trust).await;
             self.tls.set_removed(removed.clone());
             if removed.include_plain() && self.keys.ring().plain() == PlainGossip::Sent {
                 self.require_tls().await;
@@ -68,6 +68,21 @@ impl Follower<'_> {
                 RETRY
             };
         }
+    }
+
+    /// All agents that this one knows to be removed. They are saved, and none is forgotten: after a
+    /// restart there may be no server, or one that has not applied the removal yet.
+    async fn removed(&self, trust: &Trust) -> RemovedAgents {
+        let mut all = self.files.removed();
+        let known = all.len();
+        all.extend(trust.removed.iter().cloned());
+        if all.len() > known
+            && let Err(error) = self.files.save_removed(&all).await
+        {
+            let error = error_chain(&error);
+            tracing::warn!(target: "agent", error, "could not save the list of removed agents");
+        }
+        all.into_iter().collect()
     }
 
     /// Makes the certificates and gossip keys of this agent those of the cluster.

@@ -30,7 +30,7 @@ use tumen_env::files::alloc_fs::FsError;
 use tumen_env::files::atomic_file::AtomicFileError;
 use tumen_env::tls::{self, Certificate, FileError, Lifetime, PemFile, Subject, SubjectPart};
 use tumen_gossip::Key;
-use tumen_model::cluster::member_name::MemberName;
+use tumen_model::cluster::member_name::{MemberName, RemovedAgents};
 use tumen_rpc::{Membership, PeerRole};
 
 use super::config::{Addrs, Config};
@@ -125,6 +125,11 @@ pub(super) async fn prepare(
         config.tls.plain_gossip = config.tls.rpc_upgrade_mode;
     }
     Ok(config)
+}
+
+/// The agents that were removed, as far as this one knew when it last ran.
+pub(super) fn removed_agents(env: &Env, dirs: &Dirs) -> RemovedAgents {
+    Files::new(env, &dirs.root).removed().into_iter().collect()
 }
 
 /// The SHA-256 hash of the first certificate in a file, by which agents know the cluster.

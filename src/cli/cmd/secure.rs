@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use crate::api_config::GeneralFlags;
+use crate::cmd::acl::switch::enable_acls;
 use crate::context::Ctx;
 use crate::error::{CommandError, CommandResult, ErrorContext, OK};
 use crate::http_client::Client;
 use crate::output::table;
 use tumen_dto::acl::{AclPolicy, OPEN_POLICY};
-use tumen_dto::agent::AgentSelf;
 use tumen_dto::join_token::{JoinToken, JoinTokenRequest};
 use tumen_dto::operator::{AgentTls, FirstSteps, FirstToken};
 use tumen_dto::time::DurationString;
@@ -64,13 +64,15 @@ fn require_tls(client: &Client) -> Result<(), CommandError> {
 }
 
 pub fn secure(ctx: &mut Ctx, args: &SecureArgs) -> CommandResult {
-    let client = ctx.client(&args.general)?;
+    let mut client = ctx.client(&args.general)?;
     let steps: FirstSteps = client
         .get("/v1/operator/secure")
         .read()
         .context("Error reading how far the cluster is")?;
     if !steps.has_token {
-        create_token(ctx, &client)?;
+        let mut general = args.general.clone();
+        general.token = Some(create_token(ctx, &client)?);
+        client = ctx.client(&general)?;
     }
     let agents: Vec<AgentTls> = client
         .get("/v1/operator/tls")
@@ -91,49 +93,21 @@ pub fn secure(ctx: &mut Ctx, args: &SecureArgs) -> CommandResult {
         ctx.println(text);
         return Ok(OK);
     }
-    let open = without_access_control(ctx, args, &agents)?;
-    if !open.is_empty() {
-        return Err(CommandError::new(format!(
-            "Error: these agents do not control access: {}",
-            open.join(", ")
-        ))
-        .hint(
-            "Add `acl { enabled = true }` to their configuration, restart them, and run this command \
-             again.",
-        ));
-    }
     finish(ctx, args, &client)
 }
 
-/// The agents to which a token means nothing. Those that only other machines reach are not asked.
-fn without_access_control(
-    ctx: &Ctx,
-    args: &SecureArgs,
-    agents: &[AgentTls],
-) -> Result<Vec<String>, CommandError> {
-    let mut open = Vec::new();
-    for agent in agents {
-        let mut general = args.general.clone();
-        general.address = Some(format!("http://{}", agent.address));
-        let found: Result<AgentSelf, _> = ctx.client(&general)?.get("/v1/agent/self").read();
-        if found.is_ok_and(|about| about.config["ACL"]["Enabled"] == false) {
-            open.push(agent.name.clone());
-        }
-    }
-    Ok(open)
-}
-
 /// Creates the first management token. It is shown before, so that it is known whatever happens.
-fn create_token(ctx: &mut Ctx, client: &Client) -> Result<(), CommandError> {
+fn create_token(ctx: &mut Ctx, client: &Client) -> Result<String, CommandError> {
     let secret_id = Env::real().entropy.uuid().to_string();
     ctx.println(format!(
         "The management token of this cluster is\n\n    {secret_id}\n\nWrite it down: it is not shown \
          again. Set NOMAD_TOKEN to it for the next steps. Other users need a token only after the last \
          one.\n"
     ));
-    let call = client.put_json("/v1/operator/secure", &FirstToken { secret_id });
+    let token = FirstToken { secret_id };
+    let call = client.put_json("/v1/operator/secure", &token);
     let created = call.send().context("Error creating the token");
-    created.map(drop).map_err(|error| {
+    created.map(|_| token.secret_id).map_err(|error| {
         error
             .hint("Run this command again. If it shows another token, write down that one instead.")
     })
@@ -206,15 +180,6 @@ fn block(token: Option<&str>) -> String {
 
 /// Ends the time in which agents without certificates and users without tokens were accepted.
 fn finish(ctx: &mut Ctx, args: &SecureArgs, client: &Client) -> CommandResult {
-    let policy = client.get(OPEN_POLICY_PATH).read::<AclPolicy>();
-    let is_open = match policy {
-        Ok(policy) => policy.description == OPEN_POLICY,
-        Err(error) if error.not_found() => false,
-        failed => {
-            failed.context("Error reading the policy for requests without a token")?;
-            false
-        }
-    };
     let question =
         "All agents have a certificate. Refuse agents without, and requests without a token?";
     if !args.yes && !ctx.confirm(question)? {
@@ -222,9 +187,21 @@ fn finish(ctx: &mut Ctx, args: &SecureArgs, client: &Client) -> CommandResult {
         return Ok(OK);
     }
     require_tls(client)?;
+    enable_acls(client)?;
+    let is_open = match client.get(OPEN_POLICY_PATH).read::<AclPolicy>() {
+        Ok(policy) => policy.description == OPEN_POLICY,
+        Err(error) if error.not_found() => false,
+        failed => {
+            failed.context("Error reading the policy for requests without a token")?;
+            false
+        }
+    };
     if is_open {
         let deleted = client.delete(OPEN_POLICY_PATH).send();
-        deleted.context("Error deleting the policy for requests without a token")?;
+        let deleted = deleted.context("Error deleting the policy for requests without a token");
+        deleted.map_err(|error| {
+            error.hint("Set NOMAD_TOKEN to the management token, and run this command again.")
+        })?;
     }
     ctx.println(SECURE);
     Ok(OK)

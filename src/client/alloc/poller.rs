@@ -55,6 +55,7 @@ impl AllocPoller {
                 Some((wanted, index)) if index >= self.last_index || wanted.linearizable => {
                     backoff.reset();
                     self.save_cluster(&wanted).await;
+                    self.follow_acls(wanted.acl_enabled).await;
                     up_to_date = self.apply(&wanted);
                     if index > min_index {
                         self.save_index(index).await;
@@ -136,6 +137,20 @@ impl AllocPoller {
             tracing::error!(
                 target: "client", error = &error as &dyn std::error::Error,
                 "could not save the cluster's id"
+            );
+        }
+    }
+
+    async fn follow_acls(&self, enabled: bool) {
+        let status = &self.context.acl_status;
+        if *status.borrow() == enabled.into() {
+            return;
+        }
+        status.send_replace(enabled.into());
+        if let Err(error) = self.context.state_db.set_acl_enabled(enabled).await {
+            tracing::error!(
+                target: "client", error = &error as &dyn std::error::Error,
+                "could not save whether ACLs are enabled"
             );
         }
     }

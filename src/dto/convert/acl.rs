@@ -26,7 +26,11 @@ pub fn acl_token(token: &AclToken) -> dto::AclToken {
     let ttl = expires.is_set().then(|| expires.since(token.create_time));
     dto::AclToken {
         expiration_ttl: Some(ttl.unwrap_or_default()),
-        secret_id: Some(token.secret.0.to_string()),
+        // It stays sealed if its root key is lost.
+        secret_id: Some(match token.sealed {
+            Some(_) => String::new(),
+            None => token.secret.0.to_string(),
+        }),
         ..acl_token_stub(token)
     }
 }

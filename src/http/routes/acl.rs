@@ -24,6 +24,8 @@ pub(super) async fn acl(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
     match tail.split_once('/') {
         None => match tail {
             "bootstrap" => bootstrap(ctx).await,
+            "enable" => set_enabled(ctx, true).await,
+            "disable" => set_enabled(ctx, false).await,
             "policies" => policies(ctx, AclRead::Policies).await,
             "tokens" => tokens(ctx).await,
             "token" => put_token(ctx, None).await,
@@ -87,6 +89,11 @@ pub(super) fn unexpected() -> HttpError {
 pub(super) async fn done(ctx: &Ctx, op: AclWrite) -> Result<Response, HttpError> {
     let (_, index) = write(ctx, op).await?;
     Ok(respond::empty(Some(Meta::written(index))))
+}
+
+async fn set_enabled(ctx: &Ctx, enabled: bool) -> Result<Response, HttpError> {
+    ctx.require_put()?;
+    done(ctx, AclWrite::SetEnabled(enabled)).await
 }
 
 async fn bootstrap(ctx: &Ctx) -> Result<Response, HttpError> {

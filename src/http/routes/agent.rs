@@ -270,7 +270,8 @@ async fn keyring(ctx: &Ctx, action: &str) -> Result<Response, HttpError> {
         }
         _ => return Err(HttpError::no_such_path()),
     };
-    let report = ctx.app.agent.keyring_of_all(op).await;
+    let agent = &ctx.app.agent;
+    let report = agent.keyring_of_all_for(op, ctx.caller.clone()).await;
     if !report.failures.is_empty() {
         let failed = report.failures.len();
         let shown: Vec<_> = report

@@ -417,7 +417,11 @@ impl Fake {
                     },
                 }],
             }),
-            Read::Acl(_) | Read::Replicated | Read::Rollout(..) => {
+            Read::Acl(_)
+            | Read::Replicated
+            | Read::Rollout(..)
+            | Read::Permit(_)
+            | Read::VerifyPermit(..) => {
                 return Err(ApiError::BadRequest("ACL support disabled".to_string()));
             }
             Read::Authorize(_) | Read::Authenticate => Body::Acl(Box::new(AclObjects::Nothing)),

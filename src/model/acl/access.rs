@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use crate::operation::NodeCredentials;
@@ -11,6 +12,15 @@ use crate::{AllocId, Namespace};
 /// The secret of a token. Whoever has it may do what the token permits, so `Debug` does not show it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Secret(pub Uuid);
+
+impl Secret {
+    /// What is stored to recognize the secret: its SHA-256 hash, as a UUID of version 8.
+    pub fn digest(self) -> Self {
+        let mut bytes = [0; 16];
+        bytes.copy_from_slice(&Sha256::digest(self.0)[..16]);
+        Self(uuid::Builder::from_custom_bytes(bytes).into_uuid())
+    }
+}
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

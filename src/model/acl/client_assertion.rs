@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::secret_text::{REDACTED, SecretText};
+use super::secret_text::SecretText;
 
 /// How the token is made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,12 +61,6 @@ impl ClientAssertion {
         match &mut self.key {
             AssertionKey::Private(key) if !key.pem.0.is_empty() => Some(&mut key.pem.0),
             AssertionKey::Private(_) | AssertionKey::Cluster | AssertionKey::ClientSecret => None,
-        }
-    }
-
-    pub(crate) fn redact(&mut self) {
-        if let Some(pem) = self.pem() {
-            *pem = REDACTED.to_string();
         }
     }
 }

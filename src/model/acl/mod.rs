@@ -5,6 +5,7 @@ pub mod access;
 pub mod claims;
 pub mod client_assertion;
 pub mod identity;
+pub mod permit;
 mod secret_text;
 pub mod sign_in;
 
@@ -16,6 +17,8 @@ use uuid::Uuid;
 use super::{Index, JobId, Namespace, Timestamp};
 use crate::acl::access::Secret;
 use crate::acl::sign_in::{SignInObjects, SignInRead, SignInWrite};
+use crate::level::{Since, VariantSince};
+use crate::variable::SealedItems;
 
 /// The name of the policy for requests without a token.
 pub const ANONYMOUS: &str = "anonymous";
@@ -25,6 +28,7 @@ pub const ANONYMOUS: &str = "anonymous";
 pub struct AclToken {
     /// Identifies the token without giving access.
     pub accessor: Uuid,
+    /// Only its [digest](Secret::digest) while the token is [`sealed`](Self::sealed).
     pub secret: Secret,
     pub name: String,
     /// Whether it permits everything. It has neither policies nor roles then.
@@ -38,9 +42,20 @@ pub struct AclToken {
     pub expires: Timestamp,
     pub create_index: Index,
     pub modify_index: Index,
+    /// The encrypted secret, in the log and the state.
+    #[serde(with = "Since::<6>")]
+    pub sealed: Option<SealedItems>,
 }
 
 impl AclToken {
+    /// The [digest](Secret::digest) of its secret.
+    pub fn digest(&self) -> Secret {
+        match self.sealed {
+            Some(_) => self.secret,
+            None => self.secret.digest(),
+        }
+    }
+
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.expires.is_set() && now >= self.expires
     }
@@ -102,12 +117,16 @@ pub struct AclRole {
 /// A secret that can be exchanged once for that of a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OneTimeToken {
+    /// Only its [digest](Secret::digest) while the token is [`sealed`](Self::sealed).
     pub secret: Secret,
     /// The token for which it is exchanged.
     pub accessor: Uuid,
     pub expires: Timestamp,
     pub create_index: Index,
     pub modify_index: Index,
+    /// The encrypted secret, in the log and the state.
+    #[serde(with = "Since::<6>")]
+    pub sealed: Option<SealedItems>,
 }
 
 /// Changes tokens, policies or roles.
@@ -126,6 +145,8 @@ pub enum AclWrite {
     CreateOneTimeToken,
     ExchangeOneTimeToken(Secret),
     SignIn(SignInWrite),
+    /// Enables or disables ACLs for the whole cluster.
+    SetEnabled(#[serde(with = "VariantSince::<6>")] bool),
 }
 
 /// A token to create or change.

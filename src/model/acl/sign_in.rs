@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::client_assertion::ClientAssertion;
+use crate::level::Since;
+use crate::variable::SealedItems;
 use crate::{Index, Timestamp};
 
 pub use super::secret_text::{REDACTED, SecretText};
@@ -53,19 +55,28 @@ pub struct AuthMethod {
     pub modify_time: Timestamp,
     pub create_index: Index,
     pub modify_index: Index,
+    /// The encrypted secrets of `config`, which has [`REDACTED`] in their place.
+    #[serde(with = "Since::<6>")]
+    pub sealed: Option<SealedItems>,
 }
 
 impl AuthMethod {
     /// The method without its secrets, for responses.
     pub fn redacted(mut self) -> Self {
-        let secret = &mut self.config.client_secret.0;
-        if !secret.is_empty() {
+        for (_, secret) in self.secrets() {
             *secret = REDACTED.to_string();
         }
-        if let Some(assertion) = &mut self.config.assertion {
-            assertion.redact();
-        }
+        self.sealed = None;
         self
+    }
+
+    /// The secrets that it has, with names.
+    pub fn secrets(&mut self) -> Vec<(&'static str, &mut String)> {
+        let config = &mut self.config;
+        let secret = Some(&mut config.client_secret.0).filter(|secret| !secret.is_empty());
+        let key = config.assertion.as_mut().and_then(ClientAssertion::pem);
+        let all = [("client_secret", secret), ("private_key", key)].into_iter();
+        all.filter_map(|(name, text)| Some((name, text?))).collect()
     }
 }
 

@@ -58,7 +58,8 @@ impl GossipTransport {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Node {
     pub id: NodeId,
-    /// Authenticates the node's requests; never leaves the servers.
+    /// Authenticates the node's requests. Set only where a client registers its own node: the state
+    /// keeps it apart, so every node that is read from there has a nil one.
     pub secret: uuid::Uuid,
     pub name: String,
     pub datacenter: String,

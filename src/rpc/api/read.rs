@@ -12,6 +12,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use tumen_model::acl::identity::{IntroductionRequest, PublicKeys, Token, TokenRequest};
+use tumen_model::acl::permit::{Permit, PermitScope};
 use tumen_model::acl::{AclObjects, AclPolicy, AclRead, AclRole, AclToken};
 use tumen_model::cluster::autopilot::AutopilotConfig;
 use tumen_model::cluster::pool::NodePool;
@@ -63,6 +64,9 @@ macro_rules! reads {
 }
 
 reads! {
+    permit(scope: Box<PermitScope>) -> Permit = Permit(scope) => Permit;
+    verify_permit(scope: Box<PermitScope>, permit: Box<Permit>) -> Permit
+        = VerifyPermit(scope, permit) => Permit;
     jobs(namespace: Option<Namespace>) -> Arc<JobList> = Jobs { namespace } => Jobs;
     job(key: JobKey) -> Option<Arc<Job>> = Job(key) => Job;
     job_versions(key: JobKey) -> Vec<Arc<Job>> = JobVersions(key) => JobVersions;

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use super::{sleep_until, spawn_essential};
 use crate::Ctx;
+use crate::access::Rights;
+use crate::admission::{Entry, admit};
 use tumen_env::TaskSet;
 use tumen_model::job::TaskGroup;
 use tumen_model::operation::PromoteDeployment;
@@ -392,7 +394,7 @@ pub(crate) fn fail(ctx: &Ctx, view: &Snapshot, deployment: &Deployment, reason: 
 }
 
 /// The version to revert to: the newest stable one before the deployment's. `None` if the job was
-/// changed since, or if that version does not differ.
+/// changed since, or if that version does not differ or may not run any more.
 pub(crate) fn stable_version(view: &Snapshot, deployment: &Deployment) -> Option<Arc<Job>> {
     let row = view.job_row(&deployment.job_key())?;
     let mut versions = row.versions.iter();
@@ -401,6 +403,7 @@ pub(crate) fn stable_version(view: &Snapshot, deployment: &Deployment) -> Option
         .filter(|j| j.version == deployment.job_version)?;
     let mut older = versions;
     let stable = older.find(|j| j.stable)?;
+    admit(view, &Rights::All, stable.spec.clone(), Entry::AutoRevert).ok()?;
     (stable.spec != current.spec).then(|| stable.clone())
 }
 

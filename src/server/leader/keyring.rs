@@ -1,5 +1,5 @@
 //! Maintains the root keys: creates the first one, publishes and replaces keys in time, encrypts
-//! variables again after a full rotation, and removes keys that nothing needs.
+//! variables and tokens again after a full rotation, and removes keys that nothing needs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +28,8 @@ enum Step {
     Create,
     Replace,
     Publish(Uuid),
+    /// Encrypt the secrets of tokens and auth methods.
+    Reseal,
     Reencrypt(Uuid),
     Remove(Uuid),
     /// Nothing before this time.
@@ -39,7 +41,10 @@ pub(super) fn start(ctx: &Arc<Ctx>, term: &TaskSet) {
     spawn_essential(ctx, term, "keyring", async move {
         let thresholds = own.cluster.as_ref().map(|cluster| cluster.gc.root_keys);
         let thresholds = thresholds.unwrap_or_default();
-        let watcher = own.raft.store().watch([Key::Table(Table::RootKeys)]);
+        let watcher = own
+            .raft
+            .store()
+            .watch([Table::RootKeys, Table::Acl].map(Key::Table));
         loop {
             let step = next_step(&own.snapshot(), thresholds, own.now());
             let pause = match step {
@@ -75,6 +80,9 @@ fn next_step(view: &Snapshot, thresholds: RootKeyThresholds, now: Timestamp) -> 
     if let Some(key) = published.filter(|key| key.publish_time <= now) {
         return Step::Publish(key.id);
     }
+    if secrets::acl::needs_reseal(view) {
+        return Step::Reseal;
+    }
     if let Some(key) = with(RootKeyState::Rekeying).next() {
         return Step::Reencrypt(key.id);
     }
@@ -82,7 +90,12 @@ fn next_step(view: &Snapshot, thresholds: RootKeyThresholds, now: Timestamp) -> 
     if replace_at <= now && published.is_none() {
         return Step::Replace;
     }
-    let is_used = |id| view.variables().any(|row| row.items.key == id);
+    let is_used = |id| {
+        let variables = view.variables().map(|row| row.items.key);
+        variables
+            .chain(view.acl().sealing_keys())
+            .any(|key| key == id)
+    };
     // Tokens of tasks are signed with a key until it is replaced, and for a while after that.
     let replaced = active.create_time.max(active.publish_time);
     let is_old = |key: &&&RootKeyMeta| key.create_time.max(replaced).plus(thresholds.gc) <= now;
@@ -107,6 +120,7 @@ async fn perform(ctx: &Ctx, step: Step) -> Result<(), ApiError> {
             return secrets::create_key(ctx, new).await.map(drop);
         }
         Step::Reencrypt(id) => return reencrypt(ctx, id).await,
+        Step::Reseal => return secrets::acl::reseal(ctx).await,
         Step::Publish(id) => RootKeyChange::Activate(id),
         Step::Remove(id) => RootKeyChange::Remove { id, force: false },
         Step::Wait(_) => return Ok(()),
@@ -157,8 +171,12 @@ async fn reencrypt(ctx: &Ctx, old: Uuid) -> Result<(), ApiError> {
         if batch.is_empty() {
             // Writes that began with the old key are in the state after this.
             let _quiet = ctx.secrets.writing.write().await;
-            if ctx.snapshot().variables().any(|row| row.items.key == old) {
+            let view = ctx.snapshot();
+            if view.variables().any(|row| row.items.key == old) {
                 continue;
+            }
+            if view.acl().sealing_keys().any(|key| key == old) {
+                return Ok(()); // they are the next step
             }
             change_keys(ctx, RootKeyChange::Reencrypted(old)).await?;
             tracing::info!(target: "server", key = %old, "no variable is encrypted with the old root key any more");

@@ -14,7 +14,7 @@
 //! | [`autopilot`] | gossip, a timer | adds, promotes and removes servers |
 //! | [`periodic_launcher`] | jobs, timers | launches periodic jobs |
 //! | [`gc`] | a timer, `SystemGc` | deletes objects that are no longer needed |
-//! | [`keyring`] | root keys, timers | creates, replaces and removes root keys |
+//! | [`keyring`] | root keys, tokens, timers | creates, replaces and removes root keys, and encrypts what is plain |
 //! | [`variable_locks`] | variables, timers | releases locks that are not renewed |
 //! | [`replication`] | the authoritative region | copies its tokens, policies and namespaces |
 
@@ -43,7 +43,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::Ctx;
+use super::{Ctx, acl_status};
 use tumen_env::TaskSet;
 use tumen_model::{Index, Timestamp};
 use tumen_rpc::api::ClusterHealth;
@@ -83,6 +83,7 @@ pub(super) fn start(ctx: &Arc<Ctx>, term: &TaskSet) {
         }
         // Before the first call, so that a new cluster accepts everything from the start.
         autopilot::raise_level(&ctx).await;
+        acl_status::enable_as_leader(&ctx).await;
         ctx.heartbeats.reset();
         let tasks = Arc::new(LeaderTasks {
             plans: plan_applier::start(&ctx, &group),

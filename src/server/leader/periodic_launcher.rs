@@ -10,11 +10,14 @@ use std::time::Duration;
 
 use super::{sleep_until, spawn_essential};
 use crate::Ctx;
+use crate::access::Rights;
+use crate::admission::{Entry, admit};
 use tumen_env::TaskSet;
 use tumen_model::failpoints::Failpoint;
 use tumen_model::{Index, JobKey, Timestamp};
+use tumen_rpc::ApiError;
 use tumen_state::tables::job::JobRow;
-use tumen_state::{Change, Key, LaunchPeriodicJob, Table};
+use tumen_state::{Change, Key, LaunchPeriodicJob, Snapshot, Table};
 
 /// The pause between two checks, however often jobs change.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -26,6 +29,8 @@ struct NextLaunch {
     job_modify_index: Index,
     launched_until: Timestamp,
     at: Option<Timestamp>,
+    /// Why the launch was refused, which is logged once.
+    refusal: Option<ApiError>,
 }
 
 pub(super) fn start(ctx: &Arc<Ctx>, term: &TaskSet) {
@@ -56,11 +61,12 @@ async fn launch_due_jobs(ctx: &Ctx, known: &mut BTreeMap<JobKey, NextLaunch>) ->
     let mut earlier = std::mem::take(known);
     let mut next: Option<Timestamp> = None;
     for (key, row) in view.scheduled_jobs() {
-        let planned = next_launch(ctx, row, earlier.remove(key));
+        let mut planned = next_launch(ctx, row, earlier.remove(key));
         let mut at = planned.at;
         if planned.at.is_some_and(|at| at <= ctx.now()) {
             // A launch changes the job, and that starts the next check.
             let newest = newest_launch(row, ctx.now());
+            let newest = newest.filter(|_| is_admitted(&view, row, &mut planned));
             let launched = newest.is_some() && launch(ctx, key, newest).await;
             at = (!launched).then(|| ctx.now().plus(RETRY));
         }
@@ -87,8 +93,23 @@ fn next_launch(ctx: &Ctx, row: &JobRow, known: Option<NextLaunch>) -> NextLaunch
             job_modify_index,
             launched_until,
             at: schedule.and_then(|periodic| periodic.next_launch(after)),
+            refusal: None,
         }
     })
+}
+
+/// Whether the job may still run. If not, it is launched when it may again.
+fn is_admitted(view: &Snapshot, row: &JobRow, planned: &mut NextLaunch) -> bool {
+    let Some(job) = row.versions.first() else {
+        return false;
+    };
+    let refusal = admit(view, &Rights::All, job.spec.clone(), Entry::Launch).err();
+    if let Some(error) = refusal.as_ref().filter(|_| refusal != planned.refusal) {
+        let (namespace, job) = (job.spec.namespace.as_str(), job.spec.id.as_str());
+        tracing::warn!(target: "server", namespace, job, %error, "periodic launch refused");
+    }
+    planned.refusal = refusal;
+    planned.refusal.is_none()
 }
 
 /// The newest launch that is due.

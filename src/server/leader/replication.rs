@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::spawn_essential;
-use crate::Ctx;
+use crate::{Ctx, secrets};
 use tumen_env::TaskSet;
 use tumen_model::cluster::pool;
 use tumen_model::cluster::replication::Replicated;
@@ -78,7 +78,12 @@ async fn round(ctx: &Ctx, region: &str, after: Index) -> Result<Index, String> {
         ApiError::Denied => "`acl.replication_token` must be a management token there".to_owned(),
         error => error.to_string(),
     })?;
-    for change in changes(*response.value, replicated(&ctx.snapshot(), ctx.now())) {
+    let ours = replicated(ctx, &ctx.snapshot()).await;
+    for mut change in changes(*response.value, ours) {
+        let _writing = ctx.secrets.writing.read().await;
+        if let Change::Replicate(change) = &mut change {
+            seal(ctx, &mut change.0).await.map_err(|e| e.to_string())?;
+        }
         let applied = ctx.propose(change).await.map_err(|e| e.to_string())?;
         if let ChangeResult::Refused(reason) = applied.outcome {
             // Such as the deletion of a namespace that still has jobs here.
@@ -88,8 +93,32 @@ async fn round(ctx: &Ctx, region: &str, after: Index) -> Result<Index, String> {
     Ok(response.index)
 }
 
-/// The replicated objects of a region.
-pub(crate) fn replicated(view: &Snapshot, now: Timestamp) -> Replicated {
+async fn seal(ctx: &Ctx, objects: &mut Replicated) -> Result<(), ApiError> {
+    for token in &mut objects.tokens {
+        secrets::acl::seal_token(ctx, token).await;
+    }
+    for method in &mut objects.auth_methods {
+        secrets::acl::seal_method(ctx, method).await?;
+    }
+    Ok(())
+}
+
+/// The replicated objects of a region, decrypted: each region has its own root keys. Those whose key
+/// is lost stay sealed, and such a token still works.
+pub(crate) async fn replicated(ctx: &Ctx, view: &Snapshot) -> Replicated {
+    let mut objects = stored(view, ctx.now());
+    for token in &mut objects.tokens {
+        secrets::acl::open_token(ctx, token, None).await;
+    }
+    for method in &mut objects.auth_methods {
+        if let Err(error) = secrets::acl::open_method(ctx, method).await {
+            tracing::debug!(target: "server", %error, "an auth method is replicated sealed");
+        }
+    }
+    objects
+}
+
+fn stored(view: &Snapshot, now: Timestamp) -> Replicated {
     macro_rules! without_indexes {
         ($rows:expr) => {{
             let mut rows: Vec<_> = $rows.collect();

@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
+use super::node_access;
 use crate::Ctx;
 use crate::access::Rights;
 use tumen_auth::Acl;
-use tumen_model::acl::access::{PoolCapability, VariableCapability, VolumeCapability};
+use tumen_model::acl::access::{PoolCapability, VariableCapability};
 use tumen_model::acl::sign_in::{SignInRead, SignInWrite};
 use tumen_model::acl::{AclRead, AclWrite};
 use tumen_model::cluster::trust;
@@ -21,7 +22,7 @@ use tumen_model::scheduling::why::Subject;
 use tumen_model::variable::Items;
 use tumen_model::{
     Access, AllocId, Caller, Capability, ClusterView, DeploymentId, EvalId, JobKey, Namespace,
-    NodeId, Purpose, Variable,
+    Purpose, Variable,
 };
 use tumen_rpc::api::{ApiError, Body, CallResponse, Op, Query, Read};
 use tumen_state::Snapshot;
@@ -36,7 +37,7 @@ pub(super) fn check_read(ctx: &Ctx, view: &Snapshot, query: &Query) -> Result<Ri
     {
         return Err(ApiError::Denied); // also where access is not controlled
     }
-    if !ctx.acl.enabled {
+    if !ctx.enforces_acls(view) {
         return Ok(Rights::All);
     }
     let needed = of_read(view, query);
@@ -47,7 +48,7 @@ pub(super) fn check_read(ctx: &Ctx, view: &Snapshot, query: &Query) -> Result<Ri
     let permitted = match &rights {
         Rights::All => true,
         Rights::Limited(acl) => acl.permits(&needed),
-        Rights::Node(id) => node_reads(*id, &query.read),
+        Rights::Node(id) => node_access::reads(view, *id, &query.read),
     };
     if permitted {
         Ok(rights)
@@ -71,24 +72,30 @@ pub(super) fn check_call(
     {
         return Err(ApiError::Denied);
     }
-    if !ctx.acl.enabled {
+    if !ctx.enforces_acls(view) {
         return Ok(Rights::All);
     }
     let needed = of_op(view, op);
-    if needed == [Access::Open] {
+    if needed == Access::Open {
         return Ok(Rights::All); // a node that registers is not known yet
     }
     let rights = ctx.rights(view, caller)?;
     let permitted = match &rights {
         Rights::All => true,
-        Rights::Limited(acl) => needed.iter().all(|access| acl.permits(access)),
-        Rights::Node(id) => node_calls(*id, op),
+        Rights::Limited(acl) => acl.permits(&needed),
+        Rights::Node(id) => node_access::calls(view, *id, op),
     };
     if permitted {
         Ok(rights)
     } else {
         Err(ApiError::Denied)
     }
+}
+
+/// Whether the response to a read is the same with and without ACLs.
+pub(super) fn is_open(view: &Snapshot, query: &Query) -> bool {
+    let is_permit = matches!(query.read, Read::Permit(_));
+    query.caller == Caller::Agent || (of_read(view, query) == Access::Open && !is_permit)
 }
 
 /// The right that a read needs.
@@ -153,8 +160,8 @@ fn of_read(view: &Snapshot, query: &Query) -> Access {
                 list(&filter.namespace, C::ReadJob)
             }
         }
-        // It finds out by itself.
-        Read::Authenticate => Access::Open,
+        // They find out by themselves.
+        Read::Authenticate | Read::Permit(_) | Read::VerifyPermit(..) => Access::Open,
         // The client sends the secret of its node.
         Read::ClientAllocs { .. }
         | Read::Token(_)
@@ -190,8 +197,9 @@ fn of_read(view: &Snapshot, query: &Query) -> Access {
     }
 }
 
-/// The rights that a write needs: all of them.
-fn of_op(view: &Snapshot, op: &Op) -> Vec<Access> {
+/// The right that a write needs. [`admit`](crate::admission::admit) checks those to what a job uses.
+fn of_op(view: &Snapshot, op: &Op) -> Access {
+    let spec = |spec: &JobSpec, capability| Access::Namespace(spec.namespace.clone(), capability);
     let job = |key: &JobKey, capability| Access::Namespace(key.namespace.clone(), capability);
     let deregister = |op: &DeregisterJob| {
         job(
@@ -203,14 +211,14 @@ fn of_op(view: &Snapshot, op: &Op) -> Vec<Access> {
             },
         )
     };
-    vec![match op {
-        Op::RegisterJob(op) => return of_job(&op.job, C::RegisterJob),
-        Op::PlanJob(op) => return of_job(&op.job, C::PlanJob),
+    match op {
+        Op::RegisterJob(op) => spec(&op.job, C::RegisterJob),
+        Op::PlanJob(op) => spec(&op.job, C::PlanJob),
         Op::DeregisterJob { op, .. } => deregister(op),
         Op::Multiregion(op) => match &**op {
             MultiregionWrite::Register(op)
             | MultiregionWrite::CheckCopy(op)
-            | MultiregionWrite::RegisterCopy(op, _) => return of_job(&op.job, C::RegisterJob),
+            | MultiregionWrite::RegisterCopy(op, _) => spec(&op.job, C::RegisterJob),
             MultiregionWrite::Deregister { op, .. }
             | MultiregionWrite::DeregisterCopy { op, .. } => deregister(op),
             MultiregionWrite::Unblock(id) => deployment(view, *id, C::UnblockDeployment),
@@ -279,70 +287,14 @@ fn of_op(view: &Snapshot, op: &Op) -> Vec<Access> {
                 | SignInWrite::DeleteRule(_),
             ) => Access::Management,
             AclWrite::CreateOneTimeToken => Access::SignedIn,
-            AclWrite::PutToken(_)
+            AclWrite::SetEnabled(_)
+            | AclWrite::PutToken(_)
             | AclWrite::DeleteToken(_)
             | AclWrite::PutPolicy(_)
             | AclWrite::DeletePolicy(_)
             | AclWrite::PutRole(_)
             | AclWrite::DeleteRole(_) => Access::Management,
         },
-    }]
-}
-
-/// The rights to run a job: those for the host volumes that it mounts, too.
-fn of_job(job: &JobSpec, capability: Capability) -> Vec<Access> {
-    let volumes = job.groups.iter().flat_map(|group| &group.volumes);
-    let volumes = volumes.map(|volume| {
-        let capability = if volume.read_only {
-            VolumeCapability::MountReadOnly
-        } else {
-            VolumeCapability::MountReadWrite
-        };
-        Access::HostVolume(volume.source.clone(), capability)
-    });
-    let mut all = vec![Access::Namespace(job.namespace.clone(), capability)];
-    all.extend(volumes);
-    all
-}
-
-/// What the client of a node reads for its work.
-fn node_reads(id: NodeId, read: &Read) -> bool {
-    match read {
-        Read::Node(_)
-        | Read::Alloc(_)
-        | Read::ClientAllocs { .. }
-        | Read::Pools
-        | Read::Raft
-        // It answers for names, and forwards requests.
-        | Read::Service { .. }
-        | Read::Services { .. } => true,
-        Read::Variables { namespace, prefix } => {
-            namespace.as_ref().is_some_and(|namespace| is_of_ingress(namespace, prefix))
-        }
-        Read::Variable { namespace, path } => is_of_ingress(namespace, path),
-        Read::NodeAllocs(of) => *of == id,
-        _ => false,
-    }
-}
-
-/// Whether a variable belongs to the certificates for requests from outside, which any client may
-/// receive.
-fn is_of_ingress(namespace: &Namespace, path: &str) -> bool {
-    *namespace == Namespace::default() && path.starts_with("ingress/")
-}
-
-/// What the client of a node changes for its work.
-fn node_calls(id: NodeId, op: &Op) -> bool {
-    match op {
-        Op::RegisterNode(_)
-        | Op::UpdateAllocs(..)
-        | Op::SetServices(..)
-        | Op::RegisterServices(_)
-        | Op::NodeRestarting(_) => true,
-        Op::DrainNode(op) => op.id == id,
-        Op::SetNodeEligibility(op) => op.id == id,
-        Op::WriteVariable(op) => is_of_ingress(&op.namespace, &op.path),
-        _ => false,
     }
 }
 
@@ -418,8 +370,14 @@ pub(super) fn visible(rights: &Rights, query: &Query, mut body: Body) -> Body {
                 *jobs = Arc::new(seen.cloned().collect());
             }
         }
-        Body::Allocs(allocs) if !is_checked(query) => {
-            allocs.retain(|a| reads(&a.namespace));
+        Body::Allocs(allocs) => {
+            // The sender chooses the purpose, so it never stands for a right in another namespace.
+            let right = match (&query.read, &query.purpose) {
+                (Read::JobAllocs(_), Some(Purpose::Use(capability)))
+                | (Read::NodeAllocs(_), Some(Purpose::UseIn(_, capability))) => *capability,
+                _ => C::ReadJob,
+            };
+            allocs.retain(|a| acl.in_namespace(&a.namespace, right));
         }
         Body::Evals(evals) => evals.retain(|e| reads(&e.namespace)),
         Body::Deployments(deployments) => deployments.retain(|d| reads(&d.namespace)),
@@ -445,8 +403,7 @@ pub(super) fn visible(rights: &Rights, query: &Query, mut body: Body) -> Body {
             _ => event.namespace().is_some_and(&reads),
         }),
         // Single objects, which are checked before they are read.
-        Body::Allocs(_)
-        | Body::Job(_)
+        Body::Job(_)
         | Body::JobVersions(_)
         | Body::Summary(_)
         | Body::Submission(_)
@@ -473,15 +430,10 @@ pub(super) fn visible(rights: &Rights, query: &Query, mut body: Body) -> Body {
         | Body::Quotas(_)
         | Body::Replicated(_)
         | Body::Rollout(_)
+        | Body::Permit(_)
         | Body::Acl(_) => {}
     }
     body
-}
-
-/// Whether the caller may see all allocations in the response, because of its purpose.
-fn is_checked(query: &Query) -> bool {
-    let reads = matches!(query.read, Read::JobAllocs(_) | Read::NodeAllocs(_));
-    reads && query.purpose.is_some()
 }
 
 /// Removes what the caller may write, but not read.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{CallCtx, sign_in};
-use crate::Ctx;
 use crate::access::policies_of;
+use crate::{Ctx, secrets};
 use tumen_auth::policy::Policy;
 use tumen_env::files::disk::read_all;
 use tumen_model::acl::access::Secret;
@@ -34,7 +34,7 @@ fn bad_request<T>(text: impl Into<String>) -> Result<T, ApiError> {
 
 /// Agents prepare for access control themselves, before it is turned on.
 fn check_enabled(ctx: &Ctx, caller: &Caller) -> Result<(), ApiError> {
-    if ctx.acl.enabled || *caller == Caller::Agent {
+    if ctx.enforces_acls(&ctx.snapshot()) || *caller == Caller::Agent {
         Ok(())
     } else {
         bad_request("ACL support disabled")
@@ -77,7 +77,22 @@ impl Own {
     }
 }
 
-pub(super) fn read(
+pub(super) async fn read(
+    ctx: &Ctx,
+    view: &Snapshot,
+    caller: &Caller,
+    read: &AclRead,
+) -> Result<AclObjects, ApiError> {
+    let mut objects = read_sealed(ctx, view, caller, read)?;
+    let presented = match caller {
+        Caller::Token(secret) => Some(*secret),
+        _ => None,
+    };
+    secrets::acl::open(ctx, &mut objects, presented).await;
+    Ok(objects)
+}
+
+fn read_sealed(
     ctx: &Ctx,
     view: &Snapshot,
     caller: &Caller,
@@ -166,7 +181,9 @@ fn with_role_names(view: &Snapshot, token: &AclToken) -> AclToken {
 
 pub(super) async fn write(call: &CallCtx<'_>, op: AclWrite) -> Result<CallResponse, ApiError> {
     let ctx = call.ctx;
-    check_enabled(ctx, call.caller)?;
+    if !matches!(op, AclWrite::SetEnabled(_)) {
+        check_enabled(ctx, call.caller)?;
+    }
     let view = ctx.snapshot();
     let delete = |garbage: AclGarbage| Ok(AclChange::Delete(garbage));
     let change = match op {
@@ -194,6 +211,12 @@ pub(super) async fn write(call: &CallCtx<'_>, op: AclWrite) -> Result<CallRespon
         }),
         AclWrite::CreateOneTimeToken => one_time_token(ctx, &view, call.caller),
         AclWrite::ExchangeOneTimeToken(secret) => exchange(ctx, &view, secret),
+        AclWrite::SetEnabled(false) if ctx.acl.enabled => {
+            return bad_request(
+                "the leader has `acl.enabled` in its configuration: remove it from all servers first",
+            );
+        }
+        AclWrite::SetEnabled(enabled) => Ok(AclChange::SetEnabled(enabled)),
         AclWrite::SignIn(op) => return sign_in::write(call, op).await,
     };
     commit(call, change?).await
@@ -201,14 +224,20 @@ pub(super) async fn write(call: &CallCtx<'_>, op: AclWrite) -> Result<CallRespon
 
 pub(super) async fn commit(
     call: &CallCtx<'_>,
-    change: AclChange,
+    mut change: AclChange,
 ) -> Result<CallResponse, ApiError> {
+    let writing = call.ctx.secrets.writing.read().await;
+    let secret = secrets::acl::seal(call.ctx, &mut change).await?;
     let applied = call.commit(Change::ChangeAcl(Box::new(change))).await?;
+    drop(writing);
     match applied.outcome {
-        ChangeResult::Acl(objects) => Ok(CallResponse::Acl {
-            index: applied.index,
-            objects,
-        }),
+        ChangeResult::Acl(mut objects) => {
+            secrets::acl::open(call.ctx, &mut objects, secret).await;
+            // So that the next request to this agent finds what was set.
+            call.ctx.publish_acl_status();
+            let index = applied.index;
+            Ok(CallResponse::Acl { index, objects })
+        }
         // Somebody else was faster.
         ChangeResult::Refused(ChangeError::NoSuchToken) => Err(ApiError::Denied),
         ChangeResult::Refused(refusal) => bad_request(refusal.to_string()),
@@ -230,6 +259,7 @@ async fn bootstrap(ctx: &Ctx, secret: Option<Secret>) -> Result<AclChange, ApiEr
         expires: Timestamp::UNSET,
         create_index: 0,
         modify_index: 0,
+        sealed: None,
     };
     let reset = reset_index(ctx).await;
     Ok(AclChange::Bootstrap { token, reset })
@@ -265,13 +295,15 @@ fn put_token(ctx: &Ctx, view: &Snapshot, request: TokenRequest) -> Result<AclCha
     };
     let now = ctx.now();
     let expires = match known {
-        Some(known) => known.expires, // it cannot be changed
+        Some(known) => known.expires,
         None if request.ttl.is_zero() => request.expires,
         None => now.plus(request.ttl),
     };
     let mut errors = token_errors(&request);
-    if known.is_none() && expires.is_set() {
-        errors.extend(ttl_error(ctx.acl.ttl, expires.since(now)));
+    match known {
+        Some(known) => errors.extend(lifetime_change(known, &request)),
+        None if expires.is_set() => errors.extend(ttl_error(ctx.acl.ttl, expires.since(now))),
+        None => {}
     }
     if !errors.is_empty() {
         return bad_request(format!("token 0 invalid: {}", multierror(&errors)));
@@ -292,7 +324,21 @@ fn put_token(ctx: &Ctx, view: &Snapshot, request: TokenRequest) -> Result<AclCha
         expires,
         create_index: known.map_or(0, |known| known.create_index),
         modify_index: 0,
+        sealed: known.and_then(|known| known.sealed.clone()),
     }))
+}
+
+/// The error for an update that names another lifetime than the token has.
+fn lifetime_change(known: &AclToken, request: &TokenRequest) -> Option<String> {
+    // Programs may send back what they have read, rounded to seconds.
+    let differs = |time: Timestamp| {
+        !known.expires.is_set() || time.0.abs_diff(known.expires.0) >= 1_000_000_000
+    };
+    if !request.ttl.is_zero() && differs(known.create_time.plus(request.ttl)) {
+        return Some("cannot update expiration TTL".to_owned());
+    }
+    let changes = request.expires.is_set() && differs(request.expires);
+    changes.then(|| "cannot update expiration time".to_owned())
 }
 
 fn token_errors(request: &TokenRequest) -> Vec<String> {
@@ -421,6 +467,7 @@ fn one_time_token(ctx: &Ctx, view: &Snapshot, caller: &Caller) -> Result<AclChan
         expires: ctx.now().plus(ONE_TIME_TTL),
         create_index: 0,
         modify_index: 0,
+        sealed: None,
     }))
 }
 
@@ -429,8 +476,8 @@ fn exchange(ctx: &Ctx, view: &Snapshot, secret: Secret) -> Result<AclChange, Api
     let found = view.acl().one_time_token(secret);
     let found = found.filter(|one_time| one_time.expires > now);
     let token = found.and_then(|one_time| view.acl().token(one_time.accessor));
-    match token.filter(|token| !token.is_expired(now)) {
-        Some(_) => Ok(AclChange::TakeOneTimeToken(secret)),
+    match found.zip(token.filter(|token| !token.is_expired(now))) {
+        Some((one_time, _)) => Ok(AclChange::TakeOneTimeToken(one_time.secret)),
         None => Err(ApiError::Denied),
     }
 }

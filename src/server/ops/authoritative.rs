@@ -79,7 +79,9 @@ fn is_global(view: &Snapshot, write: &AclWrite) -> bool {
         | AclWrite::DeleteRole(_) => true,
         AclWrite::PutToken(request) => request.accessor.and_then(token).unwrap_or(request.global),
         AclWrite::DeleteToken(accessor) => token(*accessor) == Some(true),
-        AclWrite::CreateOneTimeToken | AclWrite::ExchangeOneTimeToken(_) => false,
+        AclWrite::CreateOneTimeToken
+        | AclWrite::ExchangeOneTimeToken(_)
+        | AclWrite::SetEnabled(_) => false,
         AclWrite::SignIn(write) => match write {
             SignInWrite::PutMethod(_)
             | SignInWrite::DeleteMethod(_)

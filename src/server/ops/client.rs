@@ -11,20 +11,18 @@ use crate::node_evals::node_evals;
 use tumen_model::cluster::member_name::{MEMBER_ATTRIBUTE, MemberName, RemovedAgents};
 use tumen_model::operation::{NodeCredentials, RegisterServices, SetServices};
 use tumen_model::{
-    AllocId, AllocUpdate, ClusterView, EvalTrigger, MemberStatus, Node, NodeId, NodeStatus,
+    AllocId, AllocUpdate, ClusterView, EvalTrigger, Level, MemberStatus, Node, NodeId, NodeStatus,
+    Secret, ServiceRegistration,
 };
 use tumen_rpc::api::{ApiError, CallResponse};
 use tumen_state::{Change, Snapshot};
 
 /// The node that a request comes from, if its secret is right.
 fn authenticate(call: &CallCtx<'_>, from: NodeCredentials) -> Result<Arc<Node>, ApiError> {
-    let node = call.ctx.snapshot().node(from.node);
-    let node = node.ok_or_else(|| ApiError::Refused("node not found".to_string()))?;
-    if node.secret == from.secret {
-        Ok(node)
-    } else {
-        Err(ApiError::Denied)
-    }
+    let view = call.ctx.snapshot();
+    let known = view.node(from.node);
+    known.ok_or_else(|| ApiError::Refused("node not found".to_string()))?;
+    view.authenticated_node(from).ok_or(ApiError::Denied)
 }
 
 /// Stores a new or changed node. The jobs of a node that becomes ready are evaluated.
@@ -57,20 +55,24 @@ pub(super) async fn register(call: &CallCtx<'_>, mut node: Node) -> Result<CallR
         )));
     }
     let known = view.node(node.id);
-    if known
-        .as_ref()
-        .is_some_and(|known| known.secret != node.secret)
-    {
-        return Err(ApiError::Denied);
-    }
-    if known.is_none() {
+    let from = NodeCredentials {
+        node: node.id,
+        secret: node.secret,
+    };
+    if known.is_some() {
+        view.authenticated_node(from).ok_or(ApiError::Denied)?;
+    } else {
         introduction::check(call, &node)?;
+    }
+    if view.level() >= Level::CLUSTER_ACL {
+        node.secret = Secret(node.secret).digest().0;
     }
     ctx.heartbeats.record(node.id);
     if node.status == NodeStatus::Initializing {
         node.status = NodeStatus::Ready;
     }
     if let Some(known) = &known
+        && view.has_stored_secret(&node)
         && is_unchanged(known, &node)
     {
         return Ok(CallResponse::Done {
@@ -102,6 +104,7 @@ fn original_addr(ctx: &Ctx, node: &Node) -> Option<SocketAddr> {
 /// Whether a node registers with the data that is stored, apart from the fields that servers set.
 fn is_unchanged(known: &Node, node: &Node) -> bool {
     let mut node = node.clone();
+    node.secret = known.secret;
     node.eligibility = known.eligibility;
     node.drain = known.drain;
     node.last_drain = known.last_drain.clone();
@@ -169,7 +172,27 @@ pub(super) async fn set_services(
             });
         }
     }
+    check_services(&call.ctx.snapshot(), &op)?;
     call.done(Change::SetServices(op)).await
+}
+
+/// A client registers services only as those of the allocation that it names.
+fn check_services(view: &Snapshot, op: &SetServices) -> Result<(), ApiError> {
+    let Some(alloc) = view.alloc(op.alloc) else {
+        return Ok(());
+    };
+    // The id of another allocation's instance would replace that.
+    let prefix = format!("_nomad-task-{}", alloc.id);
+    let is_own = |service: &ServiceRegistration| {
+        (service.alloc_id, service.node_id) == (alloc.id, alloc.node_id)
+            && (&service.namespace, &service.job_id) == (&alloc.namespace, &alloc.job_id)
+            && service.id.starts_with(&prefix)
+    };
+    if op.services.iter().all(is_own) {
+        Ok(())
+    } else {
+        Err(ApiError::Denied)
+    }
 }
 
 /// [`set_services`] for several allocations.
@@ -190,6 +213,7 @@ pub(super) async fn register_services(
             index: view.index(),
         });
     }
+    allocs.iter().try_for_each(|op| check_services(&view, op))?;
     call.done(Change::RegisterServices(allocs)).await
 }
 

@@ -14,6 +14,7 @@ use tumen_env::tls::{Authority, Lifetime, Names};
 use tumen_model::cluster::root_key::RootKeyMeta;
 use tumen_model::glob;
 use tumen_model::job::connect::{CertificateRequest, MeshService, ProxyCertificate, proxy_config};
+use tumen_model::operation::NodeCredentials;
 use tumen_model::{ClusterView, Timestamp};
 use tumen_rpc::api::ApiError;
 use tumen_state::Snapshot;
@@ -34,8 +35,10 @@ pub(super) async fn certificate(
     view: &Snapshot,
     request: &CertificateRequest,
 ) -> Result<Option<ProxyCertificate>, ApiError> {
-    let node = view.node(request.node);
-    let node = node.filter(|node| node.secret == request.secret);
+    let node = view.authenticated_node(NodeCredentials {
+        node: request.node,
+        secret: request.secret,
+    });
     node.ok_or(ApiError::Denied)?;
     let alloc = view.alloc(request.alloc);
     let Some(alloc) = alloc.filter(|a| a.node_id == request.node && !a.is_terminal()) else {
@@ -87,7 +90,7 @@ pub(super) async fn certificate(
 /// The services that may connect to this one, by the rules of all policies; `None`: no rule is for it, so
 /// all may.
 pub(super) fn sources(ctx: &Ctx, view: &Snapshot, service: &MeshService) -> Option<Vec<String>> {
-    if !ctx.acl.enabled {
+    if !ctx.enforces_acls(view) {
         return None;
     }
     let policies = view.acl().policies();

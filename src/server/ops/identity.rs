@@ -14,6 +14,7 @@ use tumen_model::acl::claims::{ExtraClaims, Subject, identified_job};
 use tumen_model::acl::identity::{Identity, PublicKeys, Token, TokenRequest};
 use tumen_model::cluster::root_key::RootKey;
 use tumen_model::job::vault::VaultAccess;
+use tumen_model::operation::NodeCredentials;
 use tumen_model::{ClusterView, Task, Timestamp};
 use tumen_rpc::api::ApiError;
 use tumen_state::Snapshot;
@@ -28,8 +29,10 @@ pub(super) async fn token(
     view: &Snapshot,
     request: &TokenRequest,
 ) -> Result<Option<Token>, ApiError> {
-    let node = view.node(request.node);
-    let node = node.filter(|node| node.secret == request.secret);
+    let node = view.authenticated_node(NodeCredentials {
+        node: request.node,
+        secret: request.secret,
+    });
     let node = node.ok_or(ApiError::Denied)?;
     let alloc = view.alloc(request.alloc);
     let Some(alloc) = alloc.filter(|a| a.node_id == request.node && !a.is_terminal()) else {

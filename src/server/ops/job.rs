@@ -2,15 +2,14 @@
 
 use uuid::Uuid;
 
-use super::{CallCtx, namespace, stored_eval, with_priority};
-use tumen_admission::validate::validate;
-use tumen_model::job::JobSpec;
+use super::{CallCtx, stored_eval, with_priority};
+use crate::admission::{self, Entry};
 use tumen_model::operation::{DeregisterJob, EvaluateJob, RegisterJob, RevertJob, SetJobStability};
 use tumen_model::{
     AllocClientStatus, ClusterView, DesiredTransition, EvalTrigger, Evaluation, Job, JobKey,
 };
 use tumen_rpc::api::{ApiError, CallResponse};
-use tumen_state::{Applied, Change, ChangeResult, JobRegistration, Snapshot};
+use tumen_state::{Applied, Change, ChangeResult, JobRegistration};
 
 /// `rollout`: see [`Job::rollout`].
 pub(super) async fn register(
@@ -19,12 +18,13 @@ pub(super) async fn register(
     rollout: Option<Uuid>,
 ) -> Result<CallResponse, ApiError> {
     let ctx = call.ctx;
-    let (spec, found) = admit(&ctx.snapshot(), op.job, op.default_pool, op.preserve_counts)?;
+    let entry = Entry::of(&op);
+    let admitted = call.admit(&ctx.snapshot(), op.job, entry)?;
     let mut warnings = op.warnings;
-    warnings.extend(found);
+    warnings.extend_from_slice(admitted.warnings());
     let job = Job {
         rollout,
-        ..Job::new(spec, ctx.now())
+        ..admitted.into_job(ctx.now())
     };
     let eval = Evaluation::pending(ctx.eval_id(), &job, EvalTrigger::JobRegister, ctx.now());
     let change = Change::RegisterJob(JobRegistration {
@@ -37,98 +37,9 @@ pub(super) async fn register(
     Ok(registered(&applied, warnings))
 }
 
-/// The spec as it would be stored, and the warnings about it. The flags are those of [`RegisterJob`].
-pub(super) fn admit(
-    view: &Snapshot,
-    mut spec: JobSpec,
-    default_pool: bool,
-    preserve_counts: bool,
-) -> Result<(JobSpec, Vec<String>), ApiError> {
-    if view.scheduler_config().reject_job_registration {
-        return Err(ApiError::Refused(
-            "job registration disabled by scheduler configuration".into(),
-        ));
-    }
-    if default_pool {
-        namespace::default_pool(view, &mut spec);
-    }
-    let warnings = check(view, &spec)?;
-    if preserve_counts {
-        keep_counts(view, &mut spec);
-    }
-    Ok((spec, warnings))
-}
-
 /// Whether the scheduler places allocations of the job; otherwise it only launches other jobs.
 pub(super) fn has_allocs(job: &Job) -> bool {
     !job.spec.is_parent()
-}
-
-/// Checks a job before it is stored; returns the warnings.
-pub(super) fn check(view: &Snapshot, spec: &JobSpec) -> Result<Vec<String>, ApiError> {
-    let problems = validate(spec);
-    if let Some(error) = problems.error() {
-        return Err(ApiError::Refused(error));
-    }
-    if view.pool(&spec.node_pool).is_none() {
-        return Err(ApiError::Refused(single_error(&format!(
-            "job {:?} is in nonexistent node pool {:?}",
-            spec.id.as_str(),
-            spec.node_pool
-        ))));
-    }
-    namespace::check_job(view, spec)?;
-    let known = view.job(&key_of(spec)).filter(|j| !j.stop);
-    if let Some(refusal) = known.and_then(|known| changes_kind(&known.spec, spec)) {
-        return Err(ApiError::Refused(refusal));
-    }
-    Ok(problems.warnings)
-}
-
-/// Why a running job cannot become another kind of job.
-fn changes_kind(from: &JobSpec, to: &JobSpec) -> Option<String> {
-    if from.kind != to.kind {
-        let (from, to) = (from.kind.as_str(), to.kind.as_str());
-        return Some(format!("cannot update job from type {from:?} to {to:?}"));
-    }
-    let kinds = [
-        ("periodic", from.periodic.is_some(), to.periodic.is_some()),
-        (
-            "parameterized",
-            from.is_parameterized(),
-            to.is_parameterized(),
-        ),
-    ];
-    let (kind, was, _) = kinds.into_iter().find(|(_, was, is)| was != is)?;
-    Some(if was {
-        format!("cannot update {kind} job to being non-{kind}")
-    } else {
-        format!("cannot update non-{kind} job to being {kind}")
-    })
-}
-
-/// One error in Nomad's format for a list of errors.
-pub(super) fn single_error(text: &str) -> String {
-    format!("1 error occurred:\n\t* {text}\n\n")
-}
-
-pub(super) fn key_of(spec: &JobSpec) -> JobKey {
-    JobKey {
-        namespace: spec.namespace.clone(),
-        id: spec.id.clone(),
-    }
-}
-
-/// Replaces the count of each group by that of the registered version.
-fn keep_counts(view: &Snapshot, spec: &mut JobSpec) {
-    let Some(known) = view.job(&key_of(spec)) else {
-        return;
-    };
-    for group in &mut spec.groups {
-        if let Some(known) = known.group(&group.name) {
-            group.count = known.count;
-        }
-    }
 }
 
 pub(super) fn registered(applied: &Applied, warnings: Vec<String>) -> CallResponse {
@@ -247,9 +158,8 @@ pub(super) async fn revert(call: &CallCtx<'_>, op: RevertJob) -> Result<CallResp
     let Some(old) = view.job_version(&key, version) else {
         return refuse(missing_version(&key, version));
     };
-    // Its rules may have changed since.
-    namespace::check_job(&view, &old.spec)?;
-    let job = Job::new(old.spec.clone(), ctx.now());
+    let admitted = call.admit(&view, old.spec.clone(), Entry::Revert)?;
+    let job = admitted.into_job(ctx.now());
     let eval = Evaluation::pending(ctx.eval_id(), &job, EvalTrigger::JobRegister, ctx.now());
     let change = Change::RegisterJob(JobRegistration {
         submission: view.submission(&key, version).map(|s| (*s).clone()),
@@ -275,6 +185,18 @@ pub(super) async fn set_stability(
     let view = call.ctx.snapshot();
     if view.job_version(&op.key, op.version).is_none() {
         return Err(ApiError::Refused(missing_version(&op.key, op.version)));
+    }
+    // This decides to which version a failed deployment reverts.
+    let row = view.job_row(&op.key);
+    for job in row.iter().flat_map(|row| &row.versions) {
+        let is_stable = if job.version == op.version {
+            op.stable
+        } else {
+            job.stable
+        };
+        if is_stable {
+            admission::check_volumes(&call.rights, &job.spec)?;
+        }
     }
     call.done(Change::SetJobStability(op)).await
 }

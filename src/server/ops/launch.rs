@@ -1,6 +1,7 @@
 //! Launches of jobs that create others.
 
 use super::{CallCtx, stored_eval};
+use crate::admission::Entry;
 use tumen_model::operation::DispatchJob;
 use tumen_model::{ClusterView, JobKey};
 use tumen_rpc::api::{ApiError, CallResponse};
@@ -22,6 +23,7 @@ pub(super) async fn periodic(call: &CallCtx<'_>, key: JobKey) -> Result<CallResp
             key.id.as_str()
         ));
     }
+    call.admit(&call.ctx.snapshot(), job.spec.clone(), Entry::Launch)?;
     let change = Change::LaunchPeriodicJob(LaunchPeriodicJob {
         key,
         scheduled: None,
@@ -59,6 +61,7 @@ pub(super) async fn dispatch(
     if let Some(refusal) = parameters.refusal(&request.payload, &request.meta) {
         return refuse(refusal);
     }
+    call.admit(&ctx.snapshot(), job.spec.clone(), Entry::Dispatch)?;
     let prefix = match request.id_prefix.as_str() {
         "" => String::new(),
         prefix if prefix.contains([' ', '\0']) => {

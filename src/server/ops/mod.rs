@@ -21,8 +21,10 @@ mod launch;
 mod multiregion;
 mod namespace;
 mod node;
+mod node_access;
 mod node_identity;
 mod operator;
+mod permit;
 mod plan;
 mod pool;
 mod read;
@@ -37,14 +39,17 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
+use super::access::Rights;
+use super::admission::{self, Admitted, Entry};
 use super::identity::load_key;
 use super::{Ctx, LeaderTasks, Server};
 use tumen_consensus::ProposeError;
 use tumen_env::timeout;
+use tumen_model::job::JobSpec;
 use tumen_model::job::multiregion::MultiregionWrite;
 use tumen_model::{Caller, EvalId, Evaluation, Index, RequestId};
 use tumen_rpc::api::{Api, ApiError, Call, CallResponse, Op, Query, QueryResponse};
-use tumen_state::{Applied, Change, ChangeResult, Command};
+use tumen_state::{Applied, Change, ChangeResult, Command, Snapshot};
 
 pub(super) use job_list::JobListCache;
 pub(super) use read::trust_of;
@@ -77,21 +82,22 @@ async fn perform(
     caller: &Caller,
 ) -> Result<CallResponse, ApiError> {
     let tasks = ctx.leader_tasks().await?;
-    let call = CallCtx {
+    let mut call = CallCtx {
         ctx,
         request,
         caller,
+        rights: Rights::Limited(Arc::default()),
     };
     if let Some(region) = authoritative::region_for(ctx, caller, &op) {
         return Box::pin(authoritative::write(&call, &tasks, region, op)).await;
     }
     load_key(ctx, caller).await;
-    let rights = access::check_call(ctx, &ctx.snapshot(), caller, &op)?;
+    call.rights = access::check_call(ctx, &ctx.snapshot(), caller, &op)?;
     let respond = first_response(&op);
     let result = dispatch(&call, &tasks, op).await;
     match (&result, respond, ctx.snapshot().applied_request(request)) {
         (Err(_), Some(respond), Some(applied)) => Ok(respond(&applied)),
-        _ => result.map(|response| access::without_secrets(&rights, response)),
+        _ => result.map(|response| access::without_secrets(&call.rights, response)),
     }
 }
 
@@ -174,9 +180,15 @@ struct CallCtx<'a> {
     ctx: &'a Arc<Ctx>,
     request: RequestId,
     caller: &'a Caller,
+    rights: Rights,
 }
 
 impl CallCtx<'_> {
+    /// Admits a job for the caller.
+    fn admit(&self, view: &Snapshot, spec: JobSpec, entry: Entry) -> Result<Admitted, ApiError> {
+        admission::admit(view, &self.rights, spec, entry)
+    }
+
     /// Performs an operation in another region, for the same caller and with the same request id.
     async fn in_region(&self, region: &str, op: Op) -> Result<CallResponse, ApiError> {
         let call = Call {

@@ -6,8 +6,8 @@
 
 use futures_util::future::join_all;
 
-use super::job::key_of;
 use super::{CallCtx, deployment, job};
+use crate::admission::{Entry, key_of};
 use tumen_model::job::multiregion::{JobRegion, MultiregionWrite};
 use tumen_model::operation::{DeregisterJob, RegisterJob};
 use tumen_model::{ClusterView, Level};
@@ -71,8 +71,10 @@ fn check_copy(call: &CallCtx<'_>, op: RegisterJob) -> Result<CallResponse, ApiEr
     if view.level() < Level::REGIONS {
         return Err(call.ctx.needs_level(Level::REGIONS));
     }
-    let (spec, _) = job::admit(&view, op.job, op.default_pool, op.preserve_counts)?;
-    let known = view.job(&key_of(&spec));
+    let entry = Entry::of(&op);
+    let admitted = call.admit(&view, op.job, entry)?;
+    let spec = admitted.spec();
+    let known = view.job(&key_of(spec));
     let found = known.as_ref().map(|job| job.job_modify_index);
     let is_retry = view.applied_request(call.request).is_some();
     if let Some(expected) = op.enforce_index.filter(|_| !is_retry)
@@ -83,7 +85,7 @@ fn check_copy(call: &CallCtx<'_>, op: RegisterJob) -> Result<CallResponse, ApiEr
     }
     Ok(CallResponse::Updated {
         index: view.index(),
-        updated: is_retry || known.is_none_or(|known| known.stop || known.spec != spec),
+        updated: is_retry || known.is_none_or(|known| known.stop || known.spec != *spec),
     })
 }
 

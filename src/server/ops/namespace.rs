@@ -1,8 +1,6 @@
 //! Namespaces and quotas.
 
 use super::CallCtx;
-use super::job::single_error;
-use tumen_model::job::JobSpec;
 use tumen_model::job::validation_error;
 use tumen_model::namespace::{NamespaceSpec, NamespaceWrite};
 use tumen_rpc::api::{ApiError, CallResponse};
@@ -40,24 +38,4 @@ fn check(view: &Snapshot, spec: &NamespaceSpec) -> Result<(), ApiError> {
 fn invalid(what: &str, name: &str, errors: &[String]) -> ApiError {
     let errors = validation_error::multierror(errors);
     ApiError::Refused(format!("Invalid {what} {name:?}: {errors}"))
-}
-
-/// Returns an error unless a job may be registered in its namespace.
-pub(super) fn check_job(view: &Snapshot, job: &JobSpec) -> Result<(), ApiError> {
-    let refuse = |text: String| Err(ApiError::Refused(single_error(&text)));
-    let Some(namespace) = view.namespace(&job.namespace) else {
-        return refuse(format!(
-            "job {:?} is in nonexistent namespace {:?}",
-            job.id.as_str(),
-            job.namespace.as_str()
-        ));
-    };
-    namespace.refusal(job).map_or(Ok(()), refuse)
-}
-
-/// Sets the node pool of a job that does not name one.
-pub(super) fn default_pool(view: &Snapshot, job: &mut JobSpec) {
-    if let Some(namespace) = view.namespace(&job.namespace) {
-        job.node_pool = namespace.default_pool().to_string();
-    }
 }

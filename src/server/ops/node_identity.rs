@@ -10,7 +10,7 @@ use crate::identity::{encode, seconds, verified};
 use crate::{Ctx, secrets};
 use tumen_model::acl::identity::{AUDIENCE, DEFAULT, Token};
 use tumen_model::operation::NodeCredentials;
-use tumen_model::{ClusterView, Jwt, Node, NodeId};
+use tumen_model::{Jwt, Node, NodeId};
 use tumen_rpc::api::ApiError;
 use tumen_state::Snapshot;
 
@@ -36,8 +36,7 @@ pub(super) async fn create(
     view: &Snapshot,
     from: NodeCredentials,
 ) -> Result<Token, ApiError> {
-    let node = view.node(from.node);
-    let node = node.filter(|node| node.secret == from.secret);
+    let node = view.authenticated_node(from);
     let node = node.ok_or(ApiError::Denied)?;
     let pool = view.pool(&node.node_pool).unwrap_or_default();
     let (now, ttl) = (ctx.now(), pool.identity_ttl());

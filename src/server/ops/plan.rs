@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use super::job::{check, key_of};
-use super::{CallCtx, namespace};
+use super::CallCtx;
+use crate::admission::{Entry, key_of};
 use crate::planning_view::PlanningView;
-use tumen_model::job::JobSpec;
 use tumen_model::job::diff;
 use tumen_model::operation::PlanJob;
 use tumen_model::{ClusterView, EvalTrigger, Evaluation, Job};
@@ -16,14 +15,13 @@ use tumen_scheduler::explain::placement;
 use tumen_state::Snapshot;
 
 pub(super) async fn dry_run(call: &CallCtx<'_>, op: PlanJob) -> Result<CallResponse, ApiError> {
-    let (ctx, mut spec) = (call.ctx, *op.job);
+    let (ctx, default_pool) = (call.ctx, op.default_pool);
     let base = ctx.snapshot();
-    if op.default_pool {
-        namespace::default_pool(&base, &mut spec);
-    }
-    let warnings = check(&base, &spec)?;
-    let known = base.job(&key_of(&spec));
-    let job = Arc::new(as_registered(known.as_deref(), spec, &base, ctx.now()));
+    let admitted = call.admit(&base, *op.job, Entry::Plan { default_pool })?;
+    let warnings = admitted.warnings().to_vec();
+    let known = base.job(&key_of(admitted.spec()));
+    let job = admitted.into_job(ctx.now());
+    let job = Arc::new(as_registered(known.as_deref(), job, &base));
     let eval = Evaluation::pending(ctx.eval_id(), &job, EvalTrigger::JobRegister, ctx.now());
     let view = PlanningView::with_job(&base, job.clone());
     let inputs = Inputs {
@@ -59,22 +57,15 @@ pub(super) async fn dry_run(call: &CallCtx<'_>, op: PlanJob) -> Result<CallRespo
 }
 
 /// The job with the version and indexes that registration would give it.
-fn as_registered(
-    known: Option<&Job>,
-    spec: JobSpec,
-    base: &Snapshot,
-    now: tumen_model::Timestamp,
-) -> Job {
+fn as_registered(known: Option<&Job>, mut job: Job, base: &Snapshot) -> Job {
     let Some(known) = known else {
-        let mut job = Job::new(spec, now);
         (job.create_index, job.modify_index) = (base.index() + 1, base.index() + 1);
         job.job_modify_index = base.index() + 1;
         return job;
     };
-    if known.spec == spec && !known.stop {
+    if known.spec == job.spec && !known.stop {
         return known.clone();
     }
-    let mut job = Job::new(spec, now);
     job.version = known.version + 1;
     job.create_index = known.create_index;
     job.modify_index = base.index() + 1;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{
-    access, acl, connect, explain, identity, introduction, job_list, node_identity, root_key,
-    snapshot, variable,
+    access, acl, connect, explain, identity, introduction, job_list, node_identity, permit,
+    root_key, snapshot, variable,
 };
 use crate::Ctx;
 use crate::access::Rights;
@@ -22,11 +22,13 @@ use tumen_model::cluster::member_name;
 use tumen_model::cluster::trust::{self, Trust};
 use tumen_model::event::Topic;
 use tumen_model::failpoints::Failpoint;
+use tumen_model::operation::NodeCredentials;
 use tumen_model::variable::directory;
 use tumen_model::{
     AllocClientStatus, AllocId, Allocation, ClusterView, EvalId, Evaluation, Index, Namespace,
     NodeId,
 };
+use tumen_rpc::AclStatus;
 use tumen_rpc::api::{
     ApiError, Body, ClientAllocs, ClusterHealth, Part, Query, QueryResponse, Read,
 };
@@ -47,7 +49,12 @@ pub(super) async fn read(ctx: &Arc<Ctx>, query: Query) -> Result<QueryResponse, 
         Read::ClientAllocs { node, secret, .. } => Some((*node, *secret)),
         _ => None,
     };
-    let may_be_stale = query.stale && Box::pin(catch_up(ctx, &query)).await;
+    // A server that does not know whether ACLs are enabled leaves the request to the leader.
+    let is_informed = || {
+        let view = ctx.snapshot();
+        ctx.acl_status(&view) != AclStatus::Unknown || access::is_open(&view, &query)
+    };
+    let may_be_stale = query.stale && is_informed() && Box::pin(catch_up(ctx, &query)).await;
     if !may_be_stale && !Failpoint::ReadWithoutQuorum.is_active() {
         ctx.raft.read_barrier().await?;
     }
@@ -114,8 +121,9 @@ async fn catch_up(ctx: &Ctx, query: &Query) -> bool {
 }
 
 fn open_poll(ctx: &Ctx, node: NodeId, secret: Uuid) -> Result<Option<OpenPoll>, ApiError> {
-    match ctx.snapshot().node(node) {
-        Some(known) if known.secret != secret => Err(ApiError::Denied),
+    let (view, from) = (ctx.snapshot(), NodeCredentials { node, secret });
+    match view.node(node) {
+        Some(_) if view.authenticated_node(from).is_none() => Err(ApiError::Denied),
         Some(known) if known.status.is_unavailable() => Ok(None),
         Some(_) => Ok(Some(ctx.heartbeats.open_poll(node))),
         None => Ok(None),
@@ -200,7 +208,11 @@ fn keys(read: &Read) -> Vec<Key> {
             tables.map(Key::Table).collect()
         }
         Read::Acl(_) | Read::Sources(_) => vec![Key::Table(Table::Acl)],
-        Read::Authorize(_) | Read::Authenticate | Read::Introduction(_) => Vec::new(),
+        Read::Authorize(_)
+        | Read::Authenticate
+        | Read::Introduction(_)
+        | Read::Permit(_)
+        | Read::VerifyPermit(..) => Vec::new(),
         Read::Replicated => [Table::Acl, Table::Namespaces, Table::Pools]
             .map(Key::Table)
             .into(),
@@ -340,18 +352,23 @@ async fn body(
             let claims = jobs.flat_map(|(_, row)| row.volume_claims.iter().cloned());
             Body::VolumeClaims(claims.collect())
         }
-        Read::Acl(read) => Body::Acl(Box::new(acl::read(ctx, view, &query.caller, read)?)),
+        Read::Acl(read) => Body::Acl(Box::new(acl::read(ctx, view, &query.caller, read).await?)),
         Read::Authorize(_) => Body::Acl(Box::new(AclObjects::Nothing)),
         Read::Authenticate if !ctx.is_known(view, &query.caller) => return Err(ApiError::Denied),
         Read::Authenticate => Body::Acl(Box::new(AclObjects::Nothing)),
         Read::Namespaces => Body::Namespaces(view.namespaces()),
         // Without access control, everybody could read the tokens that are left from earlier.
-        Read::Replicated if !ctx.acl.enabled => {
+        Read::Replicated if !ctx.enforces_acls(view) => {
             return Err(ApiError::BadRequest("ACL support disabled".to_owned()));
         }
-        Read::Replicated => Body::Replicated(Box::new(replicated(view, ctx.now()))),
+        Read::Replicated => Body::Replicated(Box::new(replicated(ctx, view).await)),
         Read::Rollout(key, id) => Body::Rollout(multiregion::progress(view, key, *id)),
         Read::Quotas => Body::Quotas(view.quotas()),
+        Read::Permit(scope) => Body::Permit(permit::issue(ctx, view, &query.caller, scope).await?),
+        Read::VerifyPermit(scope, shown) => {
+            permit::verify(ctx, view, scope, shown).await?;
+            Body::Permit(**shown)
+        }
     })
 }
 
@@ -369,6 +386,7 @@ fn client_allocs(view: &Snapshot, node: NodeId, known_until: Index) -> ClientAll
         allocs,
         cluster: view.clusters().first().copied(),
         level: view.level(),
+        acl_enabled: view.acl().enabled == Some(true),
         unchanged: unchanged.iter().map(|alloc| alloc.id).collect(),
     }
 }

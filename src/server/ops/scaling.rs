@@ -1,9 +1,10 @@
 //! Scaling of task groups, and tags of job versions.
 
-use super::job::{check, has_allocs, missing_version, registered};
+use super::job::{has_allocs, missing_version, registered};
 use super::{CallCtx, with_priority};
+use crate::admission::Entry;
 use tumen_model::operation::{NoteScaling, ScaleJob, SetVersionTag};
-use tumen_model::{ClusterView, EvalTrigger, Evaluation, Job, JobKey, JobType, Level};
+use tumen_model::{ClusterView, EvalTrigger, Evaluation, JobKey, JobType, Level};
 use tumen_rpc::api::{ApiError, CallResponse};
 use tumen_state::{Change, JobRegistration, JobScaling};
 
@@ -38,8 +39,7 @@ pub(super) async fn scale(call: &CallCtx<'_>, op: ScaleJob) -> Result<CallRespon
     if rolling.is_some_and(|d| d.status.is_active() && d.job_create_index == current.create_index) {
         return refuse("job scaling blocked due to active deployment".to_string());
     }
-    check(&view, &spec)?;
-    let job = Job::new(spec, ctx.now());
+    let job = call.admit(&view, spec, Entry::Scale)?.into_job(ctx.now());
     let eval = Evaluation::pending(ctx.eval_id(), &job, EvalTrigger::JobScaling, ctx.now());
     let registration = JobRegistration {
         submission: None,

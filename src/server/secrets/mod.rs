@@ -1,9 +1,10 @@
-//! Root keys, which encrypt the variables in the replicated state.
+//! Root keys, which encrypt the variables, tokens and client secrets in the replicated state.
 //!
 //! The state knows only the ids of the keys; each server has the keys themselves in its
 //! [`Keystore`]. The leader gives a new key to the other servers, and uses it when a quorum has it,
 //! so every later leader can get it. A server that lacks a key fetches it from the others.
 
+pub(crate) mod acl;
 mod cipher;
 mod keystore;
 mod signing;

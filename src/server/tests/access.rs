@@ -1,5 +1,8 @@
 //! Access control.
 
+mod admission;
+mod at_rest;
+mod nodes;
 mod provider;
 mod sign_in;
 
@@ -105,6 +108,94 @@ async fn without_access_control_there_are_no_tokens() {
         .read_as(&Caller::Unknown, Read::Snapshot)
         .await
         .unwrap();
+    cluster.stop().await;
+}
+
+/// Threat: restore-disables-acls
+#[tokio::test(start_paused = true)]
+async fn no_snapshot_disables_acls() {
+    let cluster = Cluster::boot().await;
+    cluster.raise_level().await;
+    let open = cluster.raft.store().snapshot().dump();
+    let nobody = Caller::Anonymous;
+    cluster
+        .acl(&nobody, AclWrite::SetEnabled(true))
+        .await
+        .unwrap();
+    let digest = ring::digest::digest(&ring::digest::SHA256, &open);
+    let digest = digest.as_ref().try_into().unwrap();
+    let chunk = SnapshotChunk {
+        digest,
+        offset: 0,
+        bytes: open.into(),
+    };
+    for op in [Op::SnapshotChunk(chunk), Op::Restore(digest)] {
+        cluster.call_as(&Caller::Agent, op).await.unwrap();
+    }
+    let read = cluster.read_as(&nobody, Read::Nodes).await;
+    assert_eq!(read, Err(ApiError::Denied));
+    cluster.stop().await;
+}
+
+/// Threat: agent-without-acls
+#[tokio::test(start_paused = true)]
+async fn a_server_that_catches_up_leaves_requests_to_the_leader() {
+    let raft = Arc::new(SingleNodeLog::leading());
+    raft.lead(false);
+    let env = Env::sim(7);
+    let keystore = Keystore::open(&env, Path::new("/keystore")).await.unwrap();
+    let acl = AclConfig {
+        starts_closed: true,
+        ..AclConfig::default()
+    };
+    let server = Server::new(
+        env,
+        raft,
+        None,
+        None,
+        keystore,
+        acl,
+        IdentityConfig::default(),
+    );
+    let read = server
+        .read(Query::stale(Read::Authorize(Access::ChangeAgent)))
+        .await;
+    assert_eq!(read, Err(ApiError::NotLeader { hint: None }));
+}
+
+/// Threat: token-outlives-limit
+#[tokio::test(start_paused = true)]
+async fn the_lifetime_of_a_token_cannot_be_changed() {
+    let cluster = Cluster::secure().await;
+    let admin = cluster.bootstrap().await;
+    let put = async |request| cluster.acl(&admin, AclWrite::PutToken(request)).await;
+    let hour = Duration::from_secs(3600);
+    for ttl in [Duration::ZERO, hour] {
+        let request = TokenRequest {
+            kind: "management".to_string(),
+            ttl,
+            ..TokenRequest::default()
+        };
+        let Ok(AclObjects::Token(Some(token))) = put(request.clone()).await else {
+            panic!("no token");
+        };
+        let update = |ttl, expires| TokenRequest {
+            accessor: Some(token.accessor),
+            ttl,
+            expires,
+            ..request.clone()
+        };
+        put(update(ttl, token.expires)).await.unwrap();
+        put(update(Duration::ZERO, Timestamp::UNSET)).await.unwrap();
+        let later = token.create_time.plus(hour * 2);
+        for changed in [
+            update(hour * 2, Timestamp::UNSET),
+            update(Duration::ZERO, later),
+        ] {
+            let error = put(changed).await.unwrap_err().to_string();
+            assert!(error.contains("cannot update expiration"), "{error}");
+        }
+    }
     cluster.stop().await;
 }
 

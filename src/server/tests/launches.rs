@@ -18,7 +18,7 @@ async fn boot() -> Cluster {
     cluster
 }
 
-fn batch(id: &str) -> Job {
+pub(super) fn batch(id: &str) -> Job {
     let mut job = job(id, 1);
     job.spec.kind = JobType::Batch;
     let group = &mut job.spec.groups[0];
@@ -27,7 +27,7 @@ fn batch(id: &str) -> Job {
 }
 
 /// Launched every minute.
-fn periodic(prohibit_overlap: bool) -> Job {
+pub(super) fn periodic(prohibit_overlap: bool) -> Job {
     let mut job = batch("web");
     job.spec.periodic = Some(Periodic {
         enabled: true,
@@ -40,7 +40,7 @@ fn periodic(prohibit_overlap: bool) -> Job {
 }
 
 /// The seconds after the start at which the children were launched, according to their ids.
-fn launches(view: &Snapshot) -> Vec<i64> {
+pub(super) fn launches(view: &Snapshot) -> Vec<i64> {
     let children = view.job_rows().map(|(_, row)| &row.versions[0]);
     let children = children.filter(|job| job.spec.parent.is_some());
     let seconds = children.map(|job| {

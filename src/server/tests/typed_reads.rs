@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::*;
 use tumen_model::acl::AclRead;
 use tumen_model::acl::identity::{IntroductionRequest, TokenRequest};
+use tumen_model::acl::permit::{AgentRight, PermitScope};
 use tumen_model::event::EventFilter;
 use tumen_model::job::connect::{CertificateRequest, MeshService};
 use tumen_model::scheduling::why::Subject;
@@ -62,7 +63,7 @@ async fn every_typed_read_gets_the_body_that_it_expects() {
     cluster.call_as(&Caller::Agent, register).await.unwrap();
     let mut reader = Reader {
         server: &cluster.server,
-        caller: admin,
+        caller: admin.clone(),
         sent: BTreeSet::new(),
     };
     let id = Uuid::from_u128(9);
@@ -150,6 +151,15 @@ async fn every_typed_read_gets_the_body_that_it_expects() {
 
     reader.caller = Caller::Agent;
     reader.check(read::trust()).await;
+    let scope = Box::new(PermitScope {
+        agent: ([10, 0, 0, 1], 4647).into(),
+        right: AgentRight::Access(Access::ReadAgent),
+    });
+    reader.check(read::permit(scope.clone())).await;
+    let permit = cluster.permit(&admin, &scope).await.unwrap();
+    reader
+        .check(read::verify_permit(scope, Box::new(permit)))
+        .await;
     reader.check(read::sources(service)).await;
     reader.check(read::client_allocs(node, secret, false)).await;
     reader.check(read::token(token)).await;

@@ -53,8 +53,12 @@ impl Cluster {
     }
 
     pub(super) async fn raise_level(&self) {
+        self.raise_level_to(Level::NEWEST).await;
+    }
+
+    pub(super) async fn raise_level_to(&self, level: Level) {
         let raise = Command {
-            level: Level::VARIABLES,
+            level,
             ..Command::new(Timestamp(1), Change::RaiseLevel(uuid::Uuid::from_u128(1)))
         };
         self.raft.propose(raise).await.unwrap();

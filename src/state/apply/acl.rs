@@ -40,11 +40,41 @@ impl Txn<'_> {
             AclChange::Delete(garbage) => self.delete_acl(garbage),
             AclChange::PutAuthMethod(method) => self.put_auth_method(method),
             AclChange::PutBindingRule(rule) => self.put_binding_rule(rule),
+            AclChange::SetEnabled(enabled) => self.set_acl_enabled(*enabled),
+            AclChange::Reseal { tokens, methods } => self.reseal(tokens, methods),
         };
         if result.is_ok() {
             self.touch(Key::Table(Table::Acl));
         }
         result
+    }
+
+    /// Clients learn it with their allocations.
+    fn set_acl_enabled(&mut self, enabled: bool) -> ApplyResult {
+        if self.t.acl.enabled.replace(enabled) != Some(enabled) {
+            let nodes: Vec<_> = self.t.nodes.rows().map(|node| node.id).collect();
+            for node in nodes {
+                self.touch(Key::ClientAllocs(node));
+            }
+        }
+        written(AclObjects::Nothing)
+    }
+
+    fn reseal(&mut self, tokens: &[AclToken], methods: &[AuthMethod]) -> ApplyResult {
+        let acl = &mut self.t.acl;
+        for token in tokens {
+            let known = acl.token(token.accessor);
+            if known.is_some_and(|known| known.modify_index == token.modify_index) {
+                acl.put_token(token.clone());
+            }
+        }
+        for method in methods {
+            let known = acl.auth_method(&method.name);
+            if known.is_some_and(|known| known.modify_index == method.modify_index) {
+                acl.put_auth_method(method.clone());
+            }
+        }
+        written(AclObjects::Nothing)
     }
 
     fn bootstrap_acl(&mut self, token: &AclToken, reset: Index) -> ApplyResult {
@@ -59,7 +89,7 @@ impl Txn<'_> {
 
     fn put_token(&mut self, token: &AclToken) -> ApplyResult {
         let mut token = token.clone();
-        let same_secret = self.t.acl.token_with_secret(token.secret);
+        let same_secret = self.t.acl.token_with_digest(token.digest());
         if same_secret.is_some_and(|other| other.accessor != token.accessor) {
             return refuse("another token has this secret".to_string());
         }

@@ -18,7 +18,7 @@ impl Txn<'_> {
         for mut token in put.tokens.iter().cloned() {
             let created = acl.token(token.accessor).map(|known| known.create_index);
             (token.create_index, token.modify_index) = indexes(created);
-            if let Some(same_secret) = acl.token_with_secret(token.secret) {
+            if let Some(same_secret) = acl.token_with_digest(token.digest()) {
                 acl.remove_token(same_secret.accessor);
             }
             acl.put_token(token);

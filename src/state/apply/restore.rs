@@ -74,6 +74,8 @@ impl Txn<'_> {
             }
         }
         self.t.restore_upload = None;
+        // No snapshot disables ACLs.
+        self.t.acl.enabled = self.t.acl.enabled.max(before.acl.enabled);
         self.restore_root_keys(&before);
         self.keep_trust(&before);
         self.restore_nodes(&before);
@@ -145,9 +147,9 @@ impl Txn<'_> {
             node.status_updated_at = self.time;
             self.t.nodes.put(node);
         }
-        for node in before.nodes.rows() {
+        for node in before.nodes.with_secrets() {
             self.ensure_pool(&node.node_pool);
-            self.t.nodes.put((**node).clone());
+            self.t.nodes.put(node);
         }
     }
 }

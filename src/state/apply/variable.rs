@@ -162,7 +162,8 @@ impl Txn<'_> {
                     return Err(ChangeError::RootKeyActive);
                 }
                 let used = self.t.variables.rows().filter(|row| row.items.key == id);
-                let used = used.count() as u64;
+                let seals = self.t.acl.sealing_keys().filter(|key| *key == id);
+                let used = (used.count() + seals.count()) as u64;
                 if used > 0 && !force {
                     return Err(ChangeError::RootKeyInUse(used));
                 }

@@ -10,12 +10,13 @@ use tumen_model::Index;
 use tumen_model::acl::access::Secret;
 use tumen_model::acl::sign_in::{AuthMethod, BindingRule};
 use tumen_model::acl::{AclPolicy, AclRole, AclToken, OneTimeToken};
+use tumen_model::level::Since;
 
 /// Everything about access control.
 #[derive(Clone, Default)]
 pub struct AclTables {
     tokens: OrdMap<Uuid, Arc<AclToken>>,
-    by_secret: OrdMap<Secret, Uuid>,
+    by_digest: OrdMap<Secret, Uuid>,
     policies: OrdMap<String, Arc<AclPolicy>>,
     roles: OrdMap<Uuid, Arc<AclRole>>,
     one_time: OrdMap<Secret, OneTimeToken>,
@@ -23,6 +24,8 @@ pub struct AclTables {
     binding_rules: OrdMap<Uuid, Arc<BindingRule>>,
     /// When the first token was created; 0: never.
     pub bootstrapped: Index,
+    /// Whether the cluster enforces ACLs; `None`: they were never enabled.
+    pub enabled: Option<bool>,
 }
 
 /// The rows of [`AclTables`] in a dump.
@@ -35,6 +38,8 @@ pub(crate) struct StoredAcl {
     pub bootstrapped: Index,
     pub auth_methods: Vec<AuthMethod>,
     pub binding_rules: Vec<BindingRule>,
+    #[serde(with = "Since::<6>")]
+    pub enabled: Option<bool>,
 }
 
 impl AclTables {
@@ -43,7 +48,18 @@ impl AclTables {
     }
 
     pub fn token_with_secret(&self, secret: Secret) -> Option<&Arc<AclToken>> {
-        self.token(*self.by_secret.get(&secret)?)
+        self.token_with_digest(secret.digest())
+    }
+
+    pub(crate) fn token_with_digest(&self, digest: Secret) -> Option<&Arc<AclToken>> {
+        self.token(*self.by_digest.get(&digest)?)
+    }
+
+    /// The root keys that encrypt the secrets of tokens and auth methods, once for each of these.
+    pub fn sealing_keys(&self) -> impl Iterator<Item = Uuid> {
+        let tokens = self.tokens().filter_map(|token| token.sealed.as_ref());
+        let methods = self.auth_methods().filter_map(|m| m.sealed.as_ref());
+        tokens.chain(methods).map(|sealed| sealed.key)
     }
 
     /// Every token, by accessor.
@@ -74,7 +90,10 @@ impl AclTables {
     }
 
     pub fn one_time_token(&self, secret: Secret) -> Option<&OneTimeToken> {
-        self.one_time.get(&secret)
+        let sealed = self.one_time.get(&secret.digest());
+        let plain = self.one_time.get(&secret);
+        let sealed = sealed.filter(|token| token.sealed.is_some());
+        sealed.or(plain.filter(|token| token.sealed.is_none()))
     }
 
     pub fn one_time_tokens(&self) -> impl Iterator<Item = &OneTimeToken> {
@@ -101,13 +120,13 @@ impl AclTables {
 
     pub(crate) fn put_token(&mut self, token: AclToken) {
         self.remove_token(token.accessor);
-        self.by_secret.insert(token.secret, token.accessor);
+        self.by_digest.insert(token.digest(), token.accessor);
         self.tokens.insert(token.accessor, Arc::new(token));
     }
 
     pub(crate) fn remove_token(&mut self, accessor: Uuid) {
         if let Some(token) = self.tokens.remove(&accessor) {
-            self.by_secret.remove(&token.secret);
+            self.by_digest.remove(&token.digest());
         }
     }
 
@@ -159,6 +178,7 @@ impl AclTables {
             roles: self.roles().map(|r| (**r).clone()).collect(),
             one_time: self.one_time_tokens().cloned().collect(),
             bootstrapped: self.bootstrapped,
+            enabled: self.enabled,
             auth_methods: self.auth_methods().map(|m| (**m).clone()).collect(),
             binding_rules: self.binding_rules().map(|r| (**r).clone()).collect(),
         }
@@ -169,6 +189,7 @@ impl From<StoredAcl> for AclTables {
     fn from(stored: StoredAcl) -> Self {
         let mut tables = Self {
             bootstrapped: stored.bootstrapped,
+            enabled: stored.enabled,
             ..Self::default()
         };
         stored.tokens.into_iter().for_each(|t| tables.put_token(t));

@@ -21,7 +21,7 @@ pub(crate) async fn files(
         text("Copy"),
     ];
     let alloc = alloc::find(source, id).await?;
-    // Clients check no rights: this read does.
+    // The client of this agent checks no rights: this read does.
     let purpose = Some(Purpose::UseIn(alloc.namespace.clone(), Capability::ReadFs));
     let query = |read| Query {
         purpose,

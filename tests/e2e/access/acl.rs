@@ -247,6 +247,8 @@ fn token(agent: &Agent, name: &str, rules: &str) -> String {
 
 /// The right that each request of the API needs, found by sending it with tokens that permit a
 /// single thing. The result is a page of the documentation.
+///
+/// Threat: no-token
 #[test]
 fn every_request_needs_the_documented_right() {
     let agent = Agent::with_acl("");

@@ -167,3 +167,36 @@ fn removed_agents_are_cut_off() {
     user.ok(&[&revoke[..], &["-agents", token]].concat());
     refused(&client);
 }
+
+/// Threat: agent-without-acls
+#[test]
+fn a_secure_cluster_without_acls_says_so_and_one_command_closes_it() {
+    let mut first = Agent::new(Role::Server);
+    first.start("secure = true");
+    let user = User::plain(&first);
+    let warning = "this secure cluster has no ACLs";
+    eventually(warning, || first.log().contains(warning).then_some(()));
+    let mut client = Agent::new(Role::Unset);
+    client.start(&format!("join_token = \"{}\"", token(&user, &[])));
+    eventually("the node is ready", || user.has_ready_node());
+    eventually(warning, || client.log().contains(warning).then_some(()));
+
+    let said = user.ok(&["operator", "secure", "-yes"]);
+    assert!(said.contains("The cluster is secure"), "{said}");
+    let (_, rest) = said.split_once("token of this cluster is").unwrap();
+    let secret = rest.split_whitespace().next().unwrap();
+    for agent in [&first, &client] {
+        let (anybody, list) = (
+            User::plain(agent),
+            ["operator", "gossip", "keyring", "list"],
+        );
+        eventually("the keyring needs a token", || {
+            let error = String::from_utf8(anybody.run(&list).stderr).unwrap();
+            error.contains("Permission denied").then_some(())
+        });
+        let admin = anybody.and("NOMAD_TOKEN", secret);
+        eventually("a token gets it", || {
+            admin.run(&list).status.success().then_some(())
+        });
+    }
+}

@@ -188,7 +188,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     (
         "acl.enabled",
         Supported(
-            "Whether requests need a token: see [access control](../guides/access-control.md). Default `false`.",
+            "On a server, enables [ACLs](../guides/access-control.md) for the whole cluster. Agents without it follow the cluster. Default `false`.",
         ),
     ),
     (

@@ -6,6 +6,7 @@ pub mod login;
 mod oidc;
 mod policy;
 mod role;
+pub(crate) mod switch;
 mod token;
 
 use serde::de::DeserializeOwned;
@@ -30,6 +31,8 @@ commands! {
         #[command(subcommand)]
         BindingRule(binding_rule::Command) => binding_rule::Command::run,
         Bootstrap(token::BootstrapArgs) => token::bootstrap,
+        Disable(switch::DisableArgs) => switch::disable,
+        Enable(switch::EnableArgs) => switch::enable,
         /// Manage policies, which permit and deny access
         #[command(subcommand)]
         Policy(policy::Command) => policy::Command::run,

@@ -160,11 +160,11 @@ fn tree(alloc: AllocId, dir: &str) -> NodeRequest {
 
 fn remote(error: NodeError) -> CopyError {
     match error {
-        NodeError::NoPath => CopyError::Unreachable(error.to_string()),
-        NodeError::NotFound(why)
-        | NodeError::BadRequest(why)
-        | NodeError::Failed(why)
-        | NodeError::Denied(why) => CopyError::Failed(format!("its node responded: {why}")),
+        // The two nodes learn at different times that ACLs were enabled.
+        NodeError::NoPath | NodeError::Denied(_) => CopyError::Unreachable(error.to_string()),
+        NodeError::NotFound(why) | NodeError::BadRequest(why) | NodeError::Failed(why) => {
+            CopyError::Failed(format!("its node responded: {why}"))
+        }
     }
 }
 

@@ -28,6 +28,7 @@ use tumen_model::{
     AllocUpdate, Allocation, Node, ServiceRegistration, SmallMap, TaskEvent, TaskPhase, TaskState,
     Timestamp,
 };
+use tumen_rpc::AclStatus;
 use tumen_rpc::TaskSocket;
 use tumen_rpc::api::Api;
 use tumen_rpc::node::{CheckResult, Nodes};
@@ -71,6 +72,8 @@ pub struct ClientContext {
     pub template_config: Arc<TemplateConfig>,
     /// Whether tasks read the cluster's data with rights of their own.
     pub acl_enabled: bool,
+    /// Whether the cluster has enabled ACLs, with the same effect.
+    pub acl_status: watch::Sender<AclStatus>,
     /// `None`: tasks do not use Vault.
     pub(crate) vault: Option<Arc<Vault>>,
     pub task_sockets: mpsc::Sender<TaskSocket>,

@@ -197,7 +197,9 @@ impl AllocRunner {
         });
         TaskReads {
             values: context.template_values.clone(),
-            caller: context.acl_enabled.then(|| Arc::new(caller())),
+            caller: Arc::new(caller()),
+            acl_enabled: context.acl_enabled,
+            acl_status: context.acl_status.subscribe(),
             vault,
         }
     }

@@ -11,7 +11,7 @@ use super::connect::Proxy;
 use super::file::{Content, FileContext, FileValues, Outcome, TemplateConfig, TemplateFile};
 use super::identity::{token_files, vault_files};
 use super::script;
-use super::source::TaskReads;
+use super::source::{TaskReads, needs_rights};
 use super::{Progress, Requests, SavedFile, SecretSource, TaskTemplates, TaskValues, Variables};
 use crate::state_db::StateDb;
 use crate::task::runner::TaskCommand;
@@ -22,6 +22,7 @@ use tumen_model::job::Task;
 use tumen_model::job::connect::PROXY_DRIVER;
 use tumen_model::job::template::ChangeScript;
 use tumen_model::{Allocation, TaskEvent, Timestamp};
+use tumen_rpc::AclStatus;
 
 /// What a renderer needs.
 pub(crate) struct Renderer {
@@ -89,6 +90,7 @@ struct Run {
 
 impl Run {
     async fn run(mut self) {
+        let mut acl_status = self.renderer.values.acl_status.clone();
         let Some(context) = self.context().await else {
             return;
         };
@@ -116,7 +118,22 @@ impl Run {
                     let now = self.now();
                     self.files[at].value_changed(&context.config, now);
                 }
+                Ok(()) = acl_status.changed() => if *acl_status.borrow() == AclStatus::Enabled {
+                    self.read_with_own_rights(&context);
+                },
                 () = sleep_until(&self.renderer.env, wake) => {}
+            }
+        }
+    }
+
+    /// Stops to share values with other tasks: the node itself may not read them any more.
+    fn read_with_own_rights(&mut self, context: &FileContext) {
+        let now = self.now();
+        for file in &mut self.files {
+            let before = file.watched.len();
+            file.watched.retain(|key, _| !needs_rights(key));
+            if file.watched.len() < before {
+                file.value_changed(&context.config, now);
             }
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use tokio::sync::watch;
 
 use crate::Identity;
 use crate::task::vault::{Vault, VaultSession};
@@ -15,6 +16,7 @@ use tumen_model::acl::identity::TokenRequest;
 use tumen_model::failpoints::Failpoint;
 use tumen_model::job::connect::{CertificateRequest, PROXY_SUFFIX, ProxyIdentity};
 use tumen_model::{AllocId, Caller, Index, Node, ServiceRegistration, Timestamp, VariableMeta};
+use tumen_rpc::AclStatus;
 use tumen_rpc::api::{Api, ApiError, Query, Read, Reply, read};
 use tumen_rpc::watch_cache::{Source, WatchCache, Watched};
 use tumen_template::{Data, Dependency, Instance, NodeInfo, ServiceSummary, Variable};
@@ -35,8 +37,11 @@ pub(super) type WatchedValue = Watched<ValueKey, Arc<Data>>;
 #[derive(Clone)]
 pub(crate) struct TaskReads {
     pub(crate) values: ClusterValues,
-    /// The task, if its rights count.
-    pub(crate) caller: Option<Arc<TaskCaller>>,
+    pub(crate) caller: Arc<TaskCaller>,
+    /// Whether the task's rights count by the agent's configuration.
+    pub(crate) acl_enabled: bool,
+    /// Whether they count by the cluster's state.
+    pub(crate) acl_status: watch::Receiver<AclStatus>,
     /// Its access to Vault, if it has one.
     pub(crate) vault: Option<Arc<VaultSession>>,
 }
@@ -47,10 +52,22 @@ impl TaskReads {
             Some(vault) if key.is_in_vault() => Some(vault.task().clone()),
             // Read once for the whole node.
             _ if key == Dependency::Proxies => None,
-            _ => self.caller.clone(),
+            _ if self.acl_enabled || *self.acl_status.borrow() == AclStatus::Enabled => {
+                Some(self.caller.clone())
+            }
+            _ => None,
         };
         self.values.watch((caller, key))
     }
+}
+
+/// Whether ACLs decide who may read a value.
+pub(super) fn needs_rights(key: &Dependency) -> bool {
+    let is_issued = matches!(
+        key,
+        Dependency::Token { .. } | Dependency::Certificate { .. }
+    );
+    !is_issued && !key.is_in_vault()
 }
 
 /// The values of the cluster behind `api`, for the node with this identity. Their reads run in

@@ -5,7 +5,7 @@ use std::time::Duration;
 use url::Url;
 
 use super::{assertion, bad_request};
-use crate::Ctx;
+use crate::{Ctx, secrets};
 use tumen_auth::claims::Attributes;
 use tumen_auth::jwt::Algorithm;
 use tumen_auth::{jwk, name_template};
@@ -22,12 +22,18 @@ use tumen_state::Snapshot;
 const TOKEN_NAME: &str = "${auth_method_type}-${auth_method_name}";
 
 /// The method that a request creates, or that it makes of an existing one.
-pub(super) fn merged(
+pub(super) async fn merged(
     ctx: &Ctx,
     view: &Snapshot,
     request: AuthMethodRequest,
 ) -> Result<AuthMethod, ApiError> {
-    let known = view.acl().auth_method(&request.name).map(|known| &**known);
+    let known = view.acl().auth_method(&request.name);
+    let mut known = known.map(|known| (**known).clone());
+    let opened = match &mut known {
+        Some(known) => secrets::acl::open_method(ctx, known).await,
+        None => Ok(()),
+    };
+    let known = known.as_ref();
     let mut errors = Vec::new();
     let kind = match request.kind.as_str() {
         "" => known.map(|known| known.kind),
@@ -58,7 +64,7 @@ pub(super) fn merged(
     let before = known.map(|known| &known.config);
     let config = merged_config(request.config, before, &mut errors);
     let now = ctx.now();
-    let method = AuthMethod {
+    let mut method = AuthMethod {
         name: request.name,
         kind: kind.unwrap_or(AuthKind::Jwt),
         global: global.unwrap_or_default(),
@@ -71,7 +77,12 @@ pub(super) fn merged(
         // The state sets the right ones.
         create_index: Index::default(),
         modify_index: Index::default(),
+        sealed: None,
     };
+    // The stored secrets are needed only if the request keeps one.
+    if method.secrets().iter().any(|(_, text)| *text == REDACTED) {
+        opened?;
+    }
     check(ctx, &method, &mut errors);
     if errors.is_empty() {
         Ok(method)

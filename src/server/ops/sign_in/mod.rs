@@ -15,7 +15,7 @@ use serde_json::{Map, Value};
 pub(crate) use documents::DocumentCache;
 
 use super::{CallCtx, acl};
-use crate::Ctx;
+use crate::{Ctx, secrets};
 use tumen_auth::claims::Attributes;
 use tumen_model::acl::access::Secret;
 use tumen_model::acl::sign_in::{AuthKind, AuthMethod, SignInObjects, SignInRead, SignInWrite};
@@ -62,7 +62,7 @@ pub(super) async fn write(call: &CallCtx<'_>, op: SignInWrite) -> Result<CallRes
     let (ctx, view) = (call.ctx, call.ctx.snapshot());
     let change = match op {
         SignInWrite::PutMethod(request) => {
-            AclChange::PutAuthMethod(Box::new(methods::merged(ctx, &view, *request)?))
+            AclChange::PutAuthMethod(Box::new(methods::merged(ctx, &view, *request).await?))
         }
         SignInWrite::DeleteMethod(name) if view.acl().auth_method(&name).is_none() => {
             return not_found("ACL auth method not found");
@@ -95,7 +95,8 @@ pub(super) async fn write(call: &CallCtx<'_>, op: SignInWrite) -> Result<CallRes
             });
         }
         SignInWrite::OidcLogin(answer) => {
-            let method = method_of(&view, &answer.request.method, AuthKind::Oidc)?;
+            let mut method = method_of(&view, &answer.request.method, AuthKind::Oidc)?;
+            secrets::acl::open_method(ctx, &mut method).await?;
             let claims = oidc::claims(ctx, &method.config, &answer).await?;
             AclChange::PutToken(token_for(ctx, &view, &method, &claims)?)
         }
@@ -157,6 +158,7 @@ fn token_for(
         expires: now.plus(method.ttl),
         create_index: Index::default(),
         modify_index: Index::default(),
+        sealed: None,
     };
     tracing::info!(
         target: "server", method = name, accessor = %token.accessor, name = token.name,

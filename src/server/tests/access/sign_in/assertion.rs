@@ -133,8 +133,10 @@ async fn the_key_of_a_client_is_checked_and_hidden() {
     };
     cluster.put_method(&admin, same).await.unwrap();
     let kept = cluster.server.ctx.snapshot();
-    let mut kept = kept.acl().auth_method("sso").unwrap().config.clone();
-    let kept = kept.assertion.as_mut().unwrap().pem().unwrap();
+    let mut kept = (**kept.acl().auth_method("sso").unwrap()).clone();
+    let opened = secrets::acl::open_method(&cluster.server.ctx, &mut kept);
+    opened.await.unwrap();
+    let kept = kept.config.assertion.as_mut().unwrap().pem().unwrap();
     assert_eq!(*kept, private_key().pem.0);
 
     type Change = fn(&mut PrivateKey);
