@@ -36,6 +36,7 @@ pub mod garbage;
 mod getrandom;
 pub mod history;
 pub mod http;
+pub mod intruder;
 pub mod invariants;
 pub mod jobs;
 pub mod launches;

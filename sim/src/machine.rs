@@ -123,6 +123,10 @@ impl Machine {
         self.config.bind.http
     }
 
+    pub fn rpc(&self) -> SocketAddr {
+        self.config.bind.rpc
+    }
+
     /// Where its client answers for names.
     pub fn name_server(&self) -> Option<SocketAddr> {
         self.config.dns.filter(|_| self.config.client.is_some())
@@ -339,7 +343,8 @@ fn settings(context: &ClusterContext, name: &str, ip: IpAddr, role: Role) -> Set
         }
         Role::Client => args.push("-client".to_owned()),
     }
-    if context.controls_access {
+    // Those who join a secure cluster follow its first server.
+    if context.controls_access && (name == secure::FIRST || !context.security.is_secure()) {
         args.push("-acl-enabled".to_owned());
     }
     let settings = flags::parse(&args).expect("the flags are valid").settings();

@@ -18,6 +18,7 @@ use tumen_state::Snapshot;
 use crate::cluster::{Cluster, desired_allocs, key, starts_old};
 use crate::fault::{self, Fault};
 use crate::http::send_request;
+use crate::intruder;
 use crate::jobs::service;
 use crate::launches;
 use crate::load::{JOBS, Load, VARIABLES};
@@ -105,6 +106,7 @@ impl Scenario {
         fault::upgrade_all(cluster).await;
         secure::secure_all(cluster).await;
         self.check_recovery(cluster, &load).await;
+        intruder::check(cluster).await;
         check_blocking_queries(cluster).await;
         launches::check_periodic(cluster).await;
         for name in JOBS {

@@ -25,7 +25,7 @@ use crate::invariants::{Disruption, InvariantChecker};
 use crate::machine::{Machine, text};
 
 /// The server that makes the certificates of a secure cluster.
-const FIRST: &str = "s1";
+pub(crate) const FIRST: &str = "s1";
 /// Timeout of an operator's request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(200);

@@ -19,6 +19,7 @@ use tumen_sim::http::send_request;
 use tumen_sim::jobs::{service, version, with_template};
 use tumen_sim::run::{sim, sim_twice};
 
+mod access;
 mod launches;
 mod regions;
 mod secure;
