@@ -75,7 +75,7 @@ cargo fmt --all --check
 
 if [ -z "$mode" ]; then
   step 'unit tests'
-  run_tests --workspace --exclude tumen-sim --lib --test layering --test released
+  run_tests --workspace --exclude tumen-sim --lib --test layering --test released --test threats
   step 'lints'
   lint
   exit
