@@ -305,3 +305,12 @@ proptest! {
         prop_assert!(named.is_ok() || !named.unwrap_err().to_string().is_empty());
     }
 }
+
+/// The HCL parser limits operators and nesting, and a traversal is a flat list.
+#[test]
+fn long_chains_in_a_policy_are_errors() {
+    for link in [" + 1", "[*]", ".a", " ? 1 : 1"] {
+        let text = format!("node {{\n  policy = a{}\n}}", link.repeat(30_000));
+        Policy::parse(&text).unwrap_err();
+    }
+}

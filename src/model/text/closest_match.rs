@@ -1,11 +1,19 @@
+/// Longer texts are not typed by hand. The cost of the distance grows with the product of both
+/// lengths, and names may be as long as a file.
+const LENGTH_MAX: usize = 128;
+
 /// The name in `known` that `given` is most likely a misspelling of. One typing mistake is
 /// accepted, and one more for every four letters.
 pub fn closest_match<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let length = given.chars().count();
-    let near = known.into_iter().filter_map(|name| {
+    if length > LENGTH_MAX {
+        return None;
+    }
+    let known = known
+        .into_iter()
+        .filter(|name| name.len() <= 4 * LENGTH_MAX);
+    let near = known.filter_map(|name| {
         let (letters, mistakes_max) = (name.chars().count(), 1 + name.len() / 4);
-        // The cost of the distance grows with the product of both lengths, and `given` may be
-        // as long as a file.
         if length.abs_diff(letters) > mistakes_max {
             return None;
         }
@@ -30,8 +38,9 @@ mod tests {
 
     /// The distance between these would take more memory than there is.
     #[test]
-    fn names_of_very_different_length_are_not_compared() {
+    fn very_long_names_are_not_compared() {
         let (given, known) = ("a".repeat(20 << 20), "a".repeat(1 << 20));
         assert_eq!(closest_match(&given, [known.as_str()]), None);
+        assert_eq!(closest_match(&known, [&known[1..]]), None);
     }
 }

@@ -1,9 +1,14 @@
 //! Evaluates a filter for one object.
 
+use std::cell::Cell;
+
 use serde_json::Value;
 
 use super::{Each, Expr, FilterError, Test};
 use crate::text::parse_bool;
+
+/// How many expressions and entries are looked at for one object: `any` and `all` multiply them.
+const STEPS_MAX: usize = 1_000_000;
 
 /// What the fields of an expression refer to.
 pub(super) struct Scope<'a> {
@@ -11,14 +16,28 @@ pub(super) struct Scope<'a> {
     /// The keys that may be missing from the object.
     pub(super) fields: &'a [&'a str],
     /// The names of `any` and `all`, innermost last.
-    pub(super) names: Vec<(&'a str, Value)>,
+    pub(super) names: Vec<(&'a str, &'a Value)>,
+    /// The steps that were taken for the object.
+    pub(super) steps: &'a Cell<usize>,
+}
+
+impl Scope<'_> {
+    fn spend(&self, steps: usize) -> Result<(), FilterError> {
+        self.steps.set(self.steps.get() + steps);
+        if self.steps.get() > STEPS_MAX {
+            let why = format!("the filter takes more than {STEPS_MAX} steps for one object");
+            return Err(FilterError(why));
+        }
+        Ok(())
+    }
 }
 
 /// Whether the object matches `expr`.
 pub(super) fn eval(expr: &Expr, scope: &Scope<'_>) -> Result<bool, FilterError> {
+    scope.spend(1)?;
     match expr {
-        Expr::And(left, right) => Ok(eval(left, scope)? && eval(right, scope)?),
-        Expr::Or(left, right) => Ok(eval(left, scope)? || eval(right, scope)?),
+        Expr::And(operands) => Ok(!any_is(false, operands, scope)?),
+        Expr::Or(operands) => any_is(true, operands, scope),
         Expr::Not(inner) => Ok(!eval(inner, scope)?),
         Expr::Match(path, test) => match find(scope, path)? {
             Some(value) => eval_test(value, test, path),
@@ -33,6 +52,16 @@ pub(super) fn eval(expr: &Expr, scope: &Scope<'_>) -> Result<bool, FilterError> 
         },
         Expr::Each(each) => eval_each(each, scope),
     }
+}
+
+/// Whether an operand has this result. Those after it are not evaluated.
+fn any_is(result: bool, operands: &[Expr], scope: &Scope<'_>) -> Result<bool, FilterError> {
+    for operand in operands {
+        if eval(operand, scope)? == result {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Whether any entry of a list or map matches, or all of them.
@@ -55,17 +84,19 @@ fn eval_each(each: &Each, scope: &Scope<'_>) -> Result<bool, FilterError> {
             )));
         }
     };
+    scope.spend(entries.len())?;
     for (key, value) in entries {
         let names = match &each.names {
-            (first, Some(second)) => vec![(&**first, key), (&**second, value.clone())],
+            (first, Some(second)) => vec![(&**first, &key), (&**second, value)],
             // A single name is that of an item, or of a key.
-            (only, None) if key.is_number() => vec![(&**only, value.clone())],
-            (only, None) => vec![(&**only, key)],
+            (only, None) if key.is_number() => vec![(&**only, value)],
+            (only, None) => vec![(&**only, &key)],
         };
         let inner = Scope {
             object: scope.object,
             fields: scope.fields,
-            names: scope.names.iter().cloned().chain(names).collect(),
+            names: scope.names.iter().copied().chain(names).collect(),
+            steps: scope.steps,
         };
         if eval(&each.inner, &inner)? != each.all {
             return Ok(!each.all);
@@ -82,7 +113,7 @@ fn find<'a>(scope: &'a Scope<'_>, path: &[String]) -> Result<Option<&'a Value>, 
     };
     let mut named = scope.names.iter().rev();
     let named = named.find(|(name, _)| *name == first.as_str());
-    let mut value = match named.map(|(_, value)| value).or(scope.object.get(first)) {
+    let mut value = match named.map(|(_, value)| *value).or(scope.object.get(first)) {
         Some(value) => value,
         None if scope.fields.contains(&first.as_str()) => OMITTED,
         None => {

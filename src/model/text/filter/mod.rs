@@ -9,6 +9,8 @@
 mod eval;
 mod parse;
 
+use std::cell::Cell;
+
 use serde_json::Value;
 
 /// A parsed expression.
@@ -20,10 +22,11 @@ pub struct Filter(Expr);
 #[error("{0}")]
 pub struct FilterError(pub String);
 
+/// A chain is one node, so a tree is only as deep as its text is nested, which the parser limits.
 #[derive(Clone, Debug, PartialEq)]
 enum Expr {
-    And(Box<Expr>, Box<Expr>),
-    Or(Box<Expr>, Box<Expr>),
+    And(Vec<Expr>),
+    Or(Vec<Expr>),
     Not(Box<Expr>),
     Match(Vec<String>, Test),
     Each(Box<Each>),
@@ -74,6 +77,7 @@ impl Filter {
             object,
             fields,
             names: Vec::new(),
+            steps: &Cell::new(0),
         };
         eval::eval(&self.0, &scope)
     }
@@ -217,6 +221,32 @@ mod tests {
         assert!(fails("A == x").contains("cannot compare"));
         assert!(fails("any A as x { x == 1 }").contains("needs a list or map"));
         assert!(fails("any A as x { x == 1").contains("expected `}`"));
+    }
+
+    #[test]
+    fn long_chains_need_no_stack() {
+        for (word, link) in [("or", "ID == a"), ("and", "ID == web")] {
+            let chain = vec![link; 50_000].join(&format!(" {word} "));
+            let text = format!("{chain} {word} Priority == 50");
+            check(&text, true);
+            let filter = Filter::parse(&text).unwrap();
+            assert!(filter.clone() == filter);
+        }
+    }
+
+    #[test]
+    fn the_work_for_one_object_is_limited() {
+        let object = json!({"A": vec![0; 1000]});
+        let cubic = "any A as a { any A as b { any A as c { c == 1 } } }";
+        let error = Filter::parse(cubic).unwrap().matches(&object, &[]);
+        assert!(error.unwrap_err().0.contains("more than 1000000 steps"));
+    }
+
+    #[test]
+    fn the_memory_of_patterns_is_limited() {
+        let many = vec!["ID matches a"; 3000].join(" or ");
+        let error = Filter::parse(&many).unwrap_err().0;
+        assert!(error.contains("need more than 16 MiB"), "{error}");
     }
 
     #[test]

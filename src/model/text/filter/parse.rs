@@ -1,12 +1,14 @@
 //! Parses filter expressions: a scanner and a recursive descent parser.
 
 use super::{Each, Expr, FilterError, Test};
-use crate::text::go_regex;
+use crate::text::go_regex::{self, Measured};
 
 /// The maximum nesting depth, so that parsing cannot overflow the stack.
 const DEPTH_MAX: usize = 64;
 /// How deeply `any` and `all` may be nested: each level multiplies the work.
 const EACH_DEPTH_MAX: usize = 3;
+/// The size of all compiled patterns of a filter.
+const PATTERN_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Clone, Debug, PartialEq)]
 enum Token {
@@ -35,6 +37,7 @@ pub(super) fn parse(text: &str) -> Result<Expr, FilterError> {
         at: 0,
         depth: 0,
         each_depth: 0,
+        pattern_bytes: 0,
     };
     let expr = parser.or()?;
     match parser.peek() {
@@ -109,6 +112,7 @@ struct Parser<'a> {
     at: usize,
     depth: usize,
     each_depth: usize,
+    pattern_bytes: usize,
 }
 
 impl Parser<'_> {
@@ -145,19 +149,28 @@ impl Parser<'_> {
     }
 
     fn or(&mut self) -> Result<Expr, FilterError> {
-        let mut left = self.and()?;
-        while self.accept_word("or") {
-            left = Expr::Or(Box::new(left), Box::new(self.and()?));
-        }
-        Ok(left)
+        self.chain("or", Self::and, Expr::Or)
     }
 
     fn and(&mut self) -> Result<Expr, FilterError> {
-        let mut left = self.not()?;
-        while self.accept_word("and") {
-            left = Expr::And(Box::new(left), Box::new(self.not()?));
+        self.chain("and", Self::not, Expr::And)
+    }
+
+    /// Parses operands with `word` between them.
+    fn chain(
+        &mut self,
+        word: &str,
+        operand: fn(&mut Self) -> Result<Expr, FilterError>,
+        join: fn(Vec<Expr>) -> Expr,
+    ) -> Result<Expr, FilterError> {
+        let mut operands = vec![operand(self)?];
+        while self.accept_word(word) {
+            operands.push(operand(self)?);
         }
-        Ok(left)
+        Ok(match <[Expr; 1]>::try_from(operands) {
+            Ok([only]) => only,
+            Err(operands) => join(operands),
+        })
     }
 
     fn not(&mut self) -> Result<Expr, FilterError> {
@@ -333,9 +346,14 @@ impl Parser<'_> {
         }
         if self.accept_word("matches") {
             let pattern = self.value()?;
-            let regex = go_regex::compile(&pattern).map_err(|e| {
+            let Measured { regex, bytes, .. } = go_regex::measure(&pattern).map_err(|e| {
                 self.error(&format!("{pattern:?} is not a regular expression: {e}"))
             })?;
+            self.pattern_bytes += bytes;
+            if self.pattern_bytes > PATTERN_BYTES_MAX {
+                let max = PATTERN_BYTES_MAX >> 20;
+                return Err(self.error(&format!("the patterns need more than {max} MiB")));
+            }
             return Ok(if negated {
                 Test::NotMatches(regex)
             } else {
