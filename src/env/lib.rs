@@ -118,4 +118,24 @@ impl Env {
             Ok(work())
         }
     }
+
+    /// [`run_cpu_bound`](Self::run_cpu_bound) for work whose memory its input decides: it holds a
+    /// permit of `turns` until it ends, also if its caller stops waiting. Without threads it runs
+    /// alone anyway, and leaves `turns` alone, which simulations would share.
+    pub async fn run_in_turn<T: Send + 'static>(
+        &self,
+        turns: &'static tokio::sync::Semaphore,
+        name: &'static str,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, TaskError> {
+        if !self.threads {
+            return Ok(work());
+        }
+        let turn = turns.acquire().await;
+        blocking(name, move || {
+            let _turn = turn;
+            work()
+        })
+        .await
+    }
 }
