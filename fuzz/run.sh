@@ -37,6 +37,8 @@ seed() { # TARGET CORPUS
       ;;
     docker_response) grep -oP 'r#"\K.*(?="#)' sim/tests/simulations/garbage.rs | split -l 1 - "$2/json-" ;;
   esac
+  # The fuzzer does not find long chains by itself.
+  if [ -d "tests/fixtures/fuzz/$1" ]; then cp "tests/fixtures/fuzz/$1"/* "$2"; fi
 }
 
 status=0

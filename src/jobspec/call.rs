@@ -57,7 +57,7 @@ impl Eval<'_> {
                 value => arguments.push(value),
             }
         }
-        if arguments.contains(&Value::Unknown) {
+        if arguments.contains(&Value::Unknown) || !self.spend(funcs::work(function, &arguments)) {
             return Value::Unknown;
         }
         match funcs::call(function, arguments, self.host) {

@@ -5,6 +5,9 @@ use std::ops::Range;
 
 use tumen_model::closest_match;
 
+/// How many diagnostics are reported for a file. Another one then says that there are more.
+pub(super) const DIAGNOSTICS_MAX: usize = 100;
+
 /// The text of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
@@ -26,26 +29,37 @@ impl Source {
         }
     }
 
+    /// The offsets at which its lines start.
+    pub(super) fn lines(&self) -> Lines {
+        let later = self.text.match_indices('\n').map(|(at, _)| at + 1);
+        Lines([0].into_iter().chain(later).collect())
+    }
+
     /// The position of a byte offset. An offset beyond the end means the end.
-    fn position(&self, byte: usize) -> Position {
-        let mut byte = byte.min(self.text.len());
-        while !self.text.is_char_boundary(byte) {
-            byte -= 1;
-        }
-        let before = &self.text[..byte];
-        let line_start = before.rfind('\n').map_or(0, |at| at + 1);
+    fn position(&self, lines: &Lines, byte: usize) -> Position {
+        let byte = self.text.floor_char_boundary(byte);
+        let line = lines.0.partition_point(|start| *start <= byte);
         Position {
-            line: before.matches('\n').count() + 1,
-            column: before[line_start..].chars().count() + 1,
+            line,
+            column: self.text[lines.0[line - 1]..byte].chars().count() + 1,
             byte,
         }
     }
 
-    /// The location of a byte range in this text.
+    /// The location of a byte range in this text. For many, use [`locate`](Self::locate).
     pub(super) fn location(&self, span: Range<usize>) -> Location {
+        self.locate(&self.lines(), span)
+    }
+
+    /// The location of a byte range in this text, whose lines are known.
+    pub(super) fn locate(&self, lines: &Lines, span: Range<usize>) -> Location {
+        let (start, end) = (
+            self.position(lines, span.start),
+            self.position(lines, span.end),
+        );
         Location {
             file: self.name.clone(),
-            range: Some((self.position(span.start), self.position(span.end))),
+            range: Some((start, end)),
         }
     }
 
@@ -57,6 +71,9 @@ impl Source {
         }
     }
 }
+
+/// Where the lines of a [`Source`] start.
+pub(super) struct Lines(Vec<usize>);
 
 /// A position in a text. Lines and columns count from 1, columns in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -132,6 +149,19 @@ impl fmt::Display for Diagnostic {
             None => write!(f, "<nil>: {}; {}", self.summary, self.detail),
         }
     }
+}
+
+/// Cuts off what exceeds [`DIAGNOSTICS_MAX`], and says so. Warnings give way to errors.
+pub(super) fn limited(mut diags: Vec<Diagnostic>) -> Vec<Diagnostic> {
+    if diags.len() > DIAGNOSTICS_MAX {
+        diags.sort_by_key(|diag| !diag.is_error());
+        let severity = diags[DIAGNOSTICS_MAX].severity;
+        diags.truncate(DIAGNOSTICS_MAX);
+        let detail = format!("Only the first {DIAGNOSTICS_MAX} are shown.");
+        let more = Diagnostic::error(None, "Too many problems", detail);
+        diags.push(Diagnostic { severity, ..more });
+    }
+    diags
 }
 
 /// Suggests the known name that is closest to `given`, as a sentence to append; empty if none is.

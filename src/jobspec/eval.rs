@@ -4,6 +4,7 @@
 //! unknown too, without further errors. A reference that only the client can resolve (`attr`,
 //! `node`, `NOMAD_…`) evaluates to its source text in `${…}`.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -15,15 +16,18 @@ use hcl_edit::expr::{
 
 use super::HostAccess;
 use super::call::call_span;
-use super::diag::{Diagnostic, Location, Source};
+use super::diag::{DIAGNOSTICS_MAX, Diagnostic, Lines, Location, Source};
 use super::scope::Scope;
 use super::value::{Number, Value};
 
 /// The maximum number of bytes that the evaluation of a job file may allocate, including those that
 /// it frees again. It protects servers, which evaluate untrusted files. Real job files need less.
-const BUDGET: usize = 64 << 20;
-/// The cost of an error, without the search for its position, in bytes.
+pub(super) const BUDGET: usize = 64 << 20;
+/// The cost of an error, in bytes.
 const ERROR_BYTES: usize = 512;
+/// The maximum nesting depth of a value that is stored or read. Variables and locals can extend
+/// each other, and each level uses stack space.
+const DEPTH_MAX: usize = 128;
 
 /// Evaluates the expressions of one source text and collects the errors.
 pub(super) struct Eval<'a> {
@@ -38,6 +42,11 @@ pub(super) struct Eval<'a> {
     pub(super) spans: bool,
     /// The unused part of [`BUDGET`].
     budget: usize,
+    /// How many [`try_value`](Self::try_value) are in progress.
+    trying: usize,
+    /// How many splats are in progress.
+    pub(super) splats: usize,
+    lines: OnceCell<Lines>,
 }
 
 impl<'a> Eval<'a> {
@@ -50,6 +59,9 @@ impl<'a> Eval<'a> {
             unset_used: Vec::new(),
             spans: true,
             budget: BUDGET,
+            trying: 0,
+            splats: 0,
+            lines: OnceCell::new(),
         }
     }
 
@@ -60,16 +72,33 @@ impl<'a> Eval<'a> {
         summary: &str,
         detail: impl Into<String>,
     ) {
-        self.spend(ERROR_BYTES + self.source.text.len() / 64);
-        let location = self.location(span);
-        self.diags
-            .push(Diagnostic::error(location, summary, detail));
+        if self.trying > 0 {
+            // It will only be counted.
+            if self.spend(ERROR_BYTES) {
+                self.diags.push(Diagnostic::error(None, summary, ""));
+            }
+        } else if self.is_full() {
+            self.budget = 0; // nothing more would be reported
+        } else {
+            let location = self.location(span);
+            self.diags
+                .push(Diagnostic::error(location, summary, detail));
+        }
+    }
+
+    /// Whether there are more errors than are reported.
+    fn is_full(&self) -> bool {
+        let mut errors = self.diags.iter().filter(|diag| diag.is_error());
+        errors.nth(DIAGNOSTICS_MAX).is_some()
     }
 
     /// The location of `span`, or the whole source if there is none.
     pub(super) fn location(&self, span: Option<Range<usize>>) -> Location {
         match span.filter(|_| self.spans) {
-            Some(span) => self.source.location(span),
+            Some(span) => {
+                let lines = self.lines.get_or_init(|| self.source.lines());
+                self.source.locate(lines, span)
+            }
             None => self.source.whole(),
         }
     }
@@ -92,21 +121,34 @@ impl<'a> Eval<'a> {
             return false;
         }
         self.budget = self.budget.saturating_sub(amount);
-        if self.budget == 0 {
-            let detail = "The expressions of this file produce too much text or too many elements.";
-            self.error(None, "Too much to evaluate", detail);
+        if self.budget == 0 && self.trying == 0 {
+            self.report_exhaustion();
         }
         self.budget > 0
     }
 
+    fn report_exhaustion(&mut self) {
+        let detail = "The expressions of this file produce too much text or too many elements.";
+        self.error(None, "Too much to evaluate", detail);
+    }
+
     /// Uses up the size of `value`. Returns `value`, or the unknown value if the budget is
-    /// exhausted.
+    /// exhausted or it is too deep.
     pub(super) fn charge(&mut self, value: Value) -> Value {
         if self.spend(value.size()) {
-            value
+            self.shallow(value, None)
         } else {
             Value::Unknown
         }
+    }
+
+    /// Returns `value`, unless it is nested too deeply.
+    pub(super) fn shallow(&mut self, value: Value, span: Option<Range<usize>>) -> Value {
+        if value.depth() > DEPTH_MAX {
+            let detail = format!("Lists and maps may be nested at most {DEPTH_MAX} deep.");
+            return self.fail(span, "Value nested too deeply", detail);
+        }
+        value
     }
 
     /// Evaluates an expression.
@@ -149,12 +191,15 @@ impl<'a> Eval<'a> {
     /// Evaluates an expression without reporting errors. Returns `None` if there are any. For
     /// `can`, `try` and the other branch of a conditional.
     pub(super) fn try_value(&mut self, expr: &Expression, scope: &Scope<'_>) -> Option<Value> {
-        let reported = self.diags.len();
+        let (reported, had_budget) = (self.diags.len(), self.budget > 0);
+        self.trying += 1;
         let value = self.value(expr, scope);
+        self.trying -= 1;
         let failed = self.diags.len() > reported || value.has_unknown();
-        // An exhausted budget is not an error of this expression, and stays reported.
-        if self.budget > 0 {
-            self.diags.truncate(reported);
+        self.diags.truncate(reported);
+        // An exhausted budget is not an error of this expression.
+        if had_budget && self.budget == 0 && self.trying == 0 {
+            self.report_exhaustion();
         }
         (!failed).then_some(value)
     }

@@ -38,7 +38,7 @@ pub use diag::{Diagnostic, Location, Position, Severity, Source};
 pub use values::values;
 pub use variables::{ENV_PREFIX, Variables};
 
-use diag::did_you_mean;
+use diag::{did_you_mean, limited};
 use eval::Eval;
 use schema::JOB;
 use tumen_admission::draft::JobDraft;
@@ -130,6 +130,7 @@ pub fn parse(
     let json = job_block(&mut eval, &body).map(|block| Json::Object(eval.job(block, &JOB, &scope)));
     let mut diags = eval.diags;
     diags.append(&mut eval.unset_used);
+    let mut diags = limited(diags);
     if diags.iter().any(Diagnostic::is_error) {
         return (None, diags);
     }
@@ -185,6 +186,8 @@ fn job_block<'b>(eval: &mut Eval<'_>, body: &'b Body) -> Option<&'b Block> {
     job
 }
 
+#[cfg(test)]
+mod limit_tests;
 #[cfg(test)]
 mod reference_tests;
 #[cfg(test)]

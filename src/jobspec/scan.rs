@@ -4,10 +4,11 @@
 //! This scanner knows only the basic syntax (bodies, strings, heredocs, brackets), which is enough
 //! to report the common errors, several at once, at their exact positions.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::diag::{Diagnostic, Source};
+use super::diag::{DIAGNOSTICS_MAX, Diagnostic, Lines, Location, Source, limited};
 
 /// Deeper nesting is left to the parser, which rejects it.
 const DEPTH_MAX: usize = 200;
@@ -16,13 +17,14 @@ const DEPTH_MAX: usize = 200;
 pub(super) fn find_errors(source: &Source) -> Vec<Diagnostic> {
     let mut scan = Scanner {
         source,
+        lines: OnceCell::new(),
         bytes: source.text.as_bytes(),
         at: 0,
         out: Vec::new(),
     };
     // If the scan ended early, the cause is already reported.
     let _ended = scan.body(None, 0);
-    scan.out
+    limited(scan.out)
 }
 
 /// Returns the errors for quoted strings with line breaks, which the parser accepts.
@@ -39,6 +41,7 @@ struct Aborted;
 
 struct Scanner<'s> {
     source: &'s Source,
+    lines: OnceCell<Lines>,
     bytes: &'s [u8],
     at: usize,
     out: Vec<Diagnostic>,
@@ -46,8 +49,15 @@ struct Scanner<'s> {
 
 impl Scanner<'_> {
     fn report(&mut self, span: Range<usize>, summary: &str, detail: &str) {
-        let location = self.source.location(span);
-        self.out.push(Diagnostic::error(location, summary, detail));
+        if self.out.len() <= DIAGNOSTICS_MAX {
+            let location = self.location(span);
+            self.out.push(Diagnostic::error(location, summary, detail));
+        }
+    }
+
+    fn location(&self, span: Range<usize>) -> Location {
+        let lines = self.lines.get_or_init(|| self.source.lines());
+        self.source.locate(lines, span)
     }
 
     fn peek(&self) -> Option<u8> {
@@ -102,6 +112,9 @@ impl Scanner<'_> {
         }
         let mut arguments: BTreeMap<String, Range<usize>> = BTreeMap::new();
         loop {
+            if self.out.len() > DIAGNOSTICS_MAX {
+                return Err(Aborted);
+            }
             self.skip(true);
             match (self.peek(), open) {
                 (None, None) => return Ok(()),
@@ -157,7 +170,7 @@ impl Scanner<'_> {
                 let detail = format!(
                     "The argument {text:?} was already set at {}. Each argument may be set only \
                      once.",
-                    self.source.location(before.clone())
+                    self.location(before.clone())
                 );
                 self.report(name, "Attribute redefined", &detail);
             } else {

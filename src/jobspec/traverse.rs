@@ -5,10 +5,13 @@ use std::ops::Range;
 use hcl_edit::Span as _;
 use hcl_edit::expr::{Expression, Traversal, TraversalOperator};
 
-use super::diag::Diagnostic;
+use super::diag::{DIAGNOSTICS_MAX, Diagnostic};
 use super::eval::{Eval, runtime_reference};
 use super::scope::Scope;
 use super::value::{Number, Value};
+
+/// How many splats may be inside of each other. The parser does not count them as nesting.
+const SPLATS_MAX: usize = 32;
 
 impl Eval<'_> {
     /// Evaluates a reference. `whole` is the same reference as an expression.
@@ -28,9 +31,11 @@ impl Eval<'_> {
             let detail = "A used variable must be set or have a default value; set it with -var, \
                           -var-file or the environment.";
             // Reported separately, so that the argument does not cause a second error.
-            let location = self.location(whole.span());
-            self.unset_used
-                .push(Diagnostic::error(location, summary, detail));
+            if self.unset_used.len() <= DIAGNOSTICS_MAX {
+                let location = self.location(whole.span());
+                self.unset_used
+                    .push(Diagnostic::error(location, summary, detail));
+            }
             return Value::Unknown;
         }
         let Expression::Variable(name) = &traversal.expr else {
@@ -60,8 +65,10 @@ impl Eval<'_> {
         operators: &[hcl_edit::Decorated<TraversalOperator>],
         scope: &Scope<'_>,
     ) -> Value {
-        for (i, operator) in operators.iter().enumerate() {
-            if value == Value::Unknown {
+        let mut rest = operators;
+        while let Some((operator, behind)) = rest.split_first() {
+            rest = behind;
+            if value == Value::Unknown || !self.spend(size_of::<Value>()) {
                 return Value::Unknown;
             }
             let span = operator.span();
@@ -76,16 +83,15 @@ impl Eval<'_> {
                     self.index(value, &Value::int(index), span)
                 }
                 TraversalOperator::AttrSplat(_) => {
-                    let attributes = operators[i + 1..]
+                    let attributes = behind
                         .iter()
                         .take_while(|o| matches!(o.value(), TraversalOperator::GetAttr(_)))
                         .count();
-                    let (each, rest) = operators[i + 1..].split_at(attributes);
-                    let items = self.splat(value, each, scope);
-                    return self.steps(items, rest, scope);
+                    rest = &behind[attributes..];
+                    self.splat(value, &behind[..attributes], span, scope)
                 }
                 TraversalOperator::FullSplat(_) => {
-                    return self.splat(value, &operators[i + 1..], scope);
+                    return self.splat(value, behind, span, scope);
                 }
             };
         }
@@ -97,17 +103,27 @@ impl Eval<'_> {
         &mut self,
         value: Value,
         each: &[hcl_edit::Decorated<TraversalOperator>],
+        span: Option<Range<usize>>,
         scope: &Scope<'_>,
     ) -> Value {
+        if self.splats >= SPLATS_MAX {
+            let detail = format!("At most {SPLATS_MAX} splats may be inside of each other.");
+            return self.fail(span, "Expression nested too deeply", detail);
+        }
         let items = match value {
             Value::List(items) => items,
             Value::Null => Vec::new(),
             single => vec![single],
         };
+        if !self.spend(items.len()) {
+            return Value::Unknown;
+        }
+        self.splats += 1;
         let items = items
             .into_iter()
             .map(|item| self.steps(item, each, scope))
             .collect();
+        self.splats -= 1;
         Value::List(items)
     }
 

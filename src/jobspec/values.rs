@@ -4,6 +4,7 @@ use hcl_edit::Span as _;
 use hcl_edit::structure::{Body, Structure};
 use serde_json::{Map, Value as Json};
 
+use super::diag::limited;
 use super::eval::Eval;
 use super::scope::Scope;
 use super::{Diagnostic, NoHostAccess, Source, syntax};
@@ -14,7 +15,7 @@ pub fn values(source: &Source) -> Result<Map<String, Json>, Vec<Diagnostic>> {
     let mut eval = Eval::new(source, &NoHostAccess);
     let values = object(&mut eval, &body);
     if eval.diags.iter().any(Diagnostic::is_error) {
-        return Err(eval.diags);
+        return Err(limited(eval.diags));
     }
     Ok(values)
 }

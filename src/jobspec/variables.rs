@@ -13,7 +13,7 @@ use hcl_edit::visit::{Visit, visit_expr, visit_traversal};
 use hcl_edit::visit_mut::VisitMut as _;
 
 use super::HostAccess;
-use super::diag::{Diagnostic, Location, Severity, Source, did_you_mean};
+use super::diag::{DIAGNOSTICS_MAX, Diagnostic, Location, Severity, Source, did_you_mean, limited};
 use super::eval::Eval;
 use super::scope::Scope;
 use super::strip::TemplateTrimmer;
@@ -23,10 +23,6 @@ use super::{json, syntax};
 
 /// The prefix of environment variables that set input variables.
 pub const ENV_PREFIX: &str = "NOMAD_VAR_";
-
-/// The maximum nesting depth of a local's value. Locals can extend each other, and each level uses
-/// stack space.
-const DEPTH_MAX: usize = 128;
 
 /// The values that the user sets for the variables of a job file.
 #[derive(Clone, Debug, Default)]
@@ -94,7 +90,7 @@ impl Variables {
                 }
             }
         }
-        eval.diags
+        limited(eval.diags)
     }
 
     /// Whether undeclared variables in files and arguments are errors (the default) or warnings.
@@ -221,9 +217,12 @@ impl Eval<'_> {
         inputs: &Variables,
     ) -> BTreeMap<String, Value> {
         self.check_undeclared(declared, inputs);
+        // The last one wins.
+        let files: BTreeMap<_, _> = inputs.files.iter().map(|g| (&g.name, g)).collect();
         let mut values = BTreeMap::new();
         for (name, declaration) in declared {
-            let (value, origin, span) = match self.input_value(name, declaration, inputs) {
+            let file = files.get(name).copied();
+            let (value, origin, span) = match self.input_value(name, declaration, inputs, file) {
                 Some((value, origin)) => (value, origin, declaration.span.clone()),
                 None => match &declaration.default {
                     Some((value, span)) => (value.clone(), "default", span.clone()),
@@ -246,9 +245,9 @@ impl Eval<'_> {
         name: &str,
         declared: &Declaration<'_>,
         inputs: &Variables,
+        file: Option<&FileValue>,
     ) -> Option<(Value, &'static str)> {
         let flag = inputs.flags.iter().rev().find(|(n, _)| n == name);
-        let file = inputs.files.iter().rev().find(|g| g.name == name);
         let (value, origin) = match (flag, file, inputs.env.get(name)) {
             (Some((_, text)), _, _) => (self.parse_text(name, text, declared), "-var"),
             (None, Some(file), _) => (file.value.clone(), "-var-file"),
@@ -298,7 +297,8 @@ impl Eval<'_> {
         declared: &BTreeMap<String, Declaration<'_>>,
         inputs: &Variables,
     ) {
-        let known = || declared.keys().map(String::as_str);
+        // Each is compared with every name that is not declared.
+        let known = || declared.keys().map(String::as_str).take(500);
         let severity = if inputs.lenient {
             Severity::Warning
         } else {
@@ -308,6 +308,7 @@ impl Eval<'_> {
             .flags
             .iter()
             .filter(|(n, _)| !declared.contains_key(n))
+            .take(DIAGNOSTICS_MAX + 1)
         {
             let detail = format!(
                 "A {name:?} variable was passed in the command line but was not found in known \
@@ -322,6 +323,7 @@ impl Eval<'_> {
             .files
             .iter()
             .filter(|g| !declared.contains_key(&g.name))
+            .take(DIAGNOSTICS_MAX + 1)
         {
             let name = &line.name;
             let detail = format!(
@@ -392,11 +394,8 @@ impl Eval<'_> {
         let order = dependency_order(&found, &waiting);
         for i in &order {
             let (name, expr, _) = &found[*i];
-            let mut value = self.value(expr, scope);
-            if value.depth() > DEPTH_MAX {
-                let detail = format!("Lists and maps may be nested at most {DEPTH_MAX} deep.");
-                value = self.fail(self.start_of(expr), "Value nested too deeply", detail);
-            }
+            let value = self.value(expr, scope);
+            let value = self.shallow(value, self.start_of(expr));
             scope.set_in("local", name, value);
             waiting.remove(name);
         }

@@ -1,6 +1,7 @@
 //! Routes that parse job files and validate jobs.
 
 use axum::response::Response;
+use tokio::sync::Semaphore;
 
 use crate::context::Ctx;
 use crate::error::HttpError;
@@ -20,6 +21,9 @@ use tumen_rpc::{Query, read};
 const SOURCE_NAME: &str = "input.hcl";
 const VARIABLES_NAME: &str = "input.vars";
 
+/// How many files are parsed at once: each may take hundreds of megabytes.
+static PARSING: Semaphore = Semaphore::const_new(2);
+
 /// `PUT /v1/jobs/parse`
 pub(super) async fn parse(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_put()?;
@@ -30,7 +34,11 @@ pub(super) async fn parse(ctx: &Ctx) -> Result<Response, HttpError> {
         return Err(HttpError::bad_request("Job spec is empty"));
     }
     let read = move || parse_job(request.job_hcl, request.variables);
-    let read = ctx.app.env.run_cpu_bound("parse-job-file", read).await;
+    let read = ctx
+        .app
+        .env
+        .run_in_turn(&PARSING, "parse-job-file", read)
+        .await;
     let draft = read
         .map_err(|error| HttpError::failed(error.to_string()))?
         .map_err(|text| HttpError::bad_request(format!("Failed to parse job: {text}")))?;
@@ -44,6 +52,9 @@ pub(super) async fn parse(ctx: &Ctx) -> Result<Response, HttpError> {
 fn parse_job(job_hcl: String, values: String) -> Result<JobDraft, String> {
     let mut variables = Variables::default();
     let mut diagnostics = Vec::new();
+    if values.len() > jobspec::SOURCE_BYTES_MAX {
+        return Err("the variables may have at most 4 MiB".to_string());
+    }
     if !values.is_empty() {
         diagnostics = variables.add_file(&Source::new(VARIABLES_NAME, values), &NoHostAccess);
     }

@@ -1,6 +1,6 @@
 //! Functions for lists and maps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CallError, Function, Kind, Param, check_length, failed, integer, list, text};
 use crate::types::sort_and_dedup;
@@ -68,13 +68,11 @@ pub(super) static TABLE: &[Function] = &[
         Ok(Value::Bool(list(&a[0]).contains(&a[1])))
     }),
     fixed("distinct", &[LIST], |a, _| {
-        let mut out: Vec<Value> = Vec::new();
-        for item in list(&a[0]) {
-            if !out.contains(item) {
-                out.push(item.clone());
-            }
-        }
-        Ok(Value::List(out))
+        let mut seen = BTreeSet::new();
+        let new = list(&a[0])
+            .iter()
+            .filter(|item| seen.insert(identity(item)));
+        Ok(Value::List(new.cloned().collect()))
     }),
     fixed("sort", &[Param("list", Kind::StringList)], |a, _| {
         let mut texts: Vec<&str> = list(&a[0]).iter().map(text).collect();
@@ -169,10 +167,12 @@ pub(super) static TABLE: &[Function] = &[
         let Some((first, rest)) = a.split_first() else {
             return failed("at least one set is required");
         };
-        let common = list(first)
-            .iter()
-            .filter(|item| rest.iter().all(|other| list(other).contains(item)));
-        Ok(set(common.cloned().collect()))
+        let mut common: BTreeMap<_, _> = list(first).iter().map(|i| (identity(i), i)).collect();
+        for other in rest {
+            let other: BTreeSet<_> = list(other).iter().map(identity).collect();
+            common.retain(|item, _| other.contains(item));
+        }
+        Ok(set(common.into_values().cloned().collect()))
     }),
     variadic("setproduct", Param("sets", Kind::List), |a, _| product(a)),
 ];
@@ -183,6 +183,11 @@ fn object(value: &Value) -> &BTreeMap<String, Value> {
         Value::Object(entries) => entries,
         _ => &EMPTY,
     }
+}
+
+/// A text that equal values have in common.
+fn identity(value: &Value) -> String {
+    value.to_json().to_string()
 }
 
 fn set(mut items: Vec<Value>) -> Value {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
-use super::{CallError, Function, Kind, Param, failed, text};
+use super::{CallError, Function, Kind, Param, check_document, check_size, failed, text};
 use crate::value::Value;
 
 const STR: Param = Param("str", Kind::String);
@@ -45,9 +45,12 @@ pub(super) static TABLE: &[Function] = &[
         name: "jsondecode",
         params: &[STR],
         rest: None,
-        run: |a, _| match serde_json::from_str(text(&a[0])) {
-            Ok(json) => Ok(Value::from_json(&json)),
-            Err(error) => failed(format!("invalid JSON: {error}")),
+        run: |a, _| {
+            check_document(text(&a[0]), &['{'], &[',', '['])?;
+            match serde_json::from_str(text(&a[0])) {
+                Ok(json) => Ok(Value::from_json(&json)),
+                Err(error) => failed(format!("invalid JSON: {error}")),
+            }
         },
     },
     Function {
@@ -89,10 +92,13 @@ fn url_encode(text: &str) -> String {
 
 /// Converts the rows to maps, whose keys are in the first row.
 fn csv_decode(text: &str) -> Result<Value, CallError> {
+    check_document(text, &['\n'], &[','])?;
     let mut rows = csv_rows(text)?.into_iter();
     let Some(header) = rows.next() else {
         return failed("missing header line");
     };
+    let keys: usize = header.iter().map(String::len).sum();
+    check_size(keys.saturating_mul(rows.len()))?;
     let mut out = Vec::new();
     for row in rows {
         if row.len() != header.len() {

@@ -1,6 +1,6 @@
 //! The functions `format` and `formatlist`, with verbs such as `%-5s` or `%.2f`.
 
-use super::{CallError, Function, Kind, Param, check_length, failed, text};
+use super::{CallError, Function, Kind, Param, check_length, check_size, failed, text};
 use crate::value::{Number, Value};
 
 const FORMAT: Param = Param("format", Kind::String);
@@ -49,10 +49,14 @@ fn format_list(pattern: &str, arguments: &[Value]) -> Result<Value, CallError> {
             })
             .collect()
     };
-    (0..rows.unwrap_or(1))
-        .map(|i| format(pattern, &row(i)).map(Value::String))
-        .collect::<Result<_, _>>()
-        .map(Value::List)
+    let (mut texts, mut length) = (Vec::new(), 0);
+    for i in 0..rows.unwrap_or(1) {
+        let text = format(pattern, &row(i))?;
+        length += text.len();
+        check_length(length)?;
+        texts.push(Value::String(text));
+    }
+    Ok(Value::List(texts))
 }
 
 /// A verb of a pattern, such as `%-5s`.
@@ -73,6 +77,7 @@ fn format(pattern: &str, arguments: &[Value]) -> Result<String, CallError> {
     let mut chars = pattern.chars().peekable();
     let mut next = 0;
     let mut highest = 0;
+    let mut read = 0;
     while let Some(c) = chars.next() {
         if c != '%' {
             out.push(c);
@@ -117,6 +122,9 @@ fn format(pattern: &str, arguments: &[Value]) -> Result<String, CallError> {
         };
         next += 1;
         highest = highest.max(next);
+        // A precision makes little of an argument that is read again and again.
+        read += argument.size();
+        check_size(read)?;
         out.push_str(&verb.apply(argument)?);
         check_length(out.len())?;
     }

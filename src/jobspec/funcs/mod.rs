@@ -15,7 +15,7 @@ mod text;
 mod yaml;
 
 use super::HostAccess;
-use super::value::{Number, Value};
+use super::value::{MAP_NODE_BYTES, Number, Value};
 
 pub(super) struct Function {
     name: &'static str,
@@ -77,6 +77,21 @@ fn check_length(length: usize) -> Result<(), CallError> {
     Ok(())
 }
 
+/// Returns an error if a result would take so many `bytes` that it cannot be within the budget of
+/// the file. For functions that make many values from a short text: results are counted afterwards.
+fn check_size(bytes: usize) -> Result<(), CallError> {
+    if bytes > 2 * crate::eval::BUDGET {
+        return failed("the result would have too many elements");
+    }
+    Ok(())
+}
+
+/// [`check_size`] for a text in which each of `maps` may begin a map, and each of `values` a value.
+fn check_document(text: &str, maps: &[char], values: &[char]) -> Result<(), CallError> {
+    let (maps, values) = (text.matches(maps).count(), text.matches(values).count());
+    check_size(maps * MAP_NODE_BYTES + values * 2 * size_of::<Value>())
+}
+
 fn tables() -> impl Iterator<Item = &'static Function> {
     [
         collection::TABLE,
@@ -102,6 +117,14 @@ pub(super) fn find(name: &str) -> Option<&'static Function> {
 /// The names of all functions, including those that the evaluator implements.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
     tables().map(|f| f.name).chain(["can", "convert", "try"])
+}
+
+/// The work of a function that is slow even for small arguments and results, in bytes of the budget.
+pub(super) fn work(function: &Function, arguments: &[Value]) -> usize {
+    match (function.name, arguments) {
+        ("regex_replace", [input, pattern, _]) => text::search_work(text(input), text(pattern)),
+        _ => 0,
+    }
 }
 
 /// Checks and converts the arguments, then runs the function.

@@ -1,6 +1,11 @@
 //! String functions.
 
-use super::{CallError, Function, Kind, Param, check_length, failed, integer, list, text};
+use std::collections::BTreeSet;
+
+use super::{
+    CallError, Function, Kind, Param, check_length, check_size, failed, integer, list, text,
+};
+use crate::eval::BUDGET;
 use crate::value::Value;
 use tumen_model::text::go_regex;
 
@@ -37,8 +42,8 @@ pub(super) static TABLE: &[Function] = &[
         params: &[STR, Param("cutset", Kind::String)],
         rest: None,
         run: |a, _| {
-            let cut: Vec<char> = text(&a[1]).chars().collect();
-            Ok(Value::text(text(&a[0]).trim_matches(cut.as_slice())))
+            let cut: BTreeSet<char> = text(&a[1]).chars().collect();
+            Ok(Value::text(text(&a[0]).trim_matches(|c| cut.contains(&c))))
         },
     },
     Function {
@@ -102,7 +107,11 @@ pub(super) static TABLE: &[Function] = &[
         name: "split",
         params: &[Param("separator", Kind::String), STR],
         rest: None,
-        run: |a, _| Ok(Value::List(split(text(&a[0]), text(&a[1])))),
+        run: |a, _| {
+            let (separator, input) = (text(&a[0]), text(&a[1]));
+            check_size(input.matches(separator).count() * 2 * size_of::<Value>())?;
+            Ok(Value::List(split(separator, input)))
+        },
     },
     Function {
         name: "join",
@@ -139,6 +148,25 @@ pub(super) static TABLE: &[Function] = &[
         },
     },
 ];
+
+/// The work of compiling `pattern` and finding all its matches, as far as the budget goes.
+pub(super) fn search_work(input: &str, pattern: &str) -> usize {
+    let pattern = match go_regex::measure(pattern) {
+        Ok(pattern) => pattern,
+        Err(regex::Error::CompiledTooBig(bytes)) => return bytes,
+        Err(_) => return pattern.len() * 64,
+    };
+    let mut work = pattern.bytes / 8 + input.len().saturating_mul(pattern.width) / 4;
+    let mut matches = pattern.regex.find_iter(input);
+    while work < BUDGET
+        && let Some(found) = matches.next()
+    {
+        // The search may have looked beyond the match, which is rare and fast.
+        let rest = input.len() - found.end();
+        work += rest.min(pattern.reach.unwrap_or(rest)) * pattern.width / 64;
+    }
+    work
+}
 
 fn reversed(value: &Value) -> Value {
     Value::text(text(value).chars().rev().collect::<String>())

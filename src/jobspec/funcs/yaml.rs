@@ -12,7 +12,7 @@ use libyaml_safer::{Emitter, Encoding, MappingStyle, SequenceStyle};
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
 
 use super::date::{self, rfc3339};
-use super::{CallError, Function, Kind, Param, TEXT_MAX, failed, text};
+use super::{CallError, Function, Kind, Param, TEXT_MAX, check_document, check_size, failed, text};
 use crate::value::{Number, Value};
 
 /// The maximum nesting depth of lists and maps, including those of aliases.
@@ -25,9 +25,13 @@ pub(super) static TABLE: &[Function] = &[
         name: "yamlencode",
         params: &[Param("value", Kind::Any)],
         rest: None,
-        run: |a, _| match encode(&a[0]) {
-            Ok(yaml) => Ok(Value::String(yaml)),
-            Err(error) => failed(error.to_string()),
+        run: |a, _| {
+            // Every line is indented.
+            check_size(a[0].size().saturating_mul(a[0].depth()))?;
+            match encode(&a[0]) {
+                Ok(yaml) => Ok(Value::String(yaml)),
+                Err(error) => failed(error.to_string()),
+            }
         },
     },
     Function {
@@ -104,6 +108,7 @@ fn plain_text(value: &Value) -> String {
 }
 
 fn decode(source: &str) -> Result<Value, CallError> {
+    check_document(source, &[':', '?', '{'], &[',', '-', '['])?;
     let mut decoder = Decoder {
         parser: Parser::new_from_str(source),
         anchors: BTreeMap::new(),
