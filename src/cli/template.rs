@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 
 use tumen_gotemplate::{
-    Absent, Budget, Functions, Limits, Syntax, Template, TemplateError, Value, print,
+    Absent, Budget, Cost, Functions, Limits, Syntax, Template, TemplateError, Value, print,
 };
 
 /// Runs `template` with `data` as its dot.
@@ -25,8 +25,11 @@ impl Functions for JsonFunctions {
         }
     }
 
-    fn call(&self, name: &str, arguments: &[Value], budget: &Budget) -> Result<Value, String> {
-        arguments.iter().try_for_each(|value| budget.read(value))?;
+    fn cost(&self, _: &str) -> Cost {
+        Cost::Scan
+    }
+
+    fn call(&self, name: &str, arguments: &[Value], _: &Budget) -> Result<Value, String> {
         match (name, arguments) {
             ("join", [items, separator]) => {
                 let items = items.as_list().ok_or("needs a list and a separator")?;

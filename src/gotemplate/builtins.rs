@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::{Budget, Value, compare, escape, format, printf};
+use super::{Budget, Cost, Value, compare, escape, format, printf};
 
 const NAMES: [&str; 19] = [
     "and", "call", "eq", "ge", "gt", "html", "index", "js", "le", "len", "lt", "ne", "not", "or",
@@ -11,6 +11,18 @@ const NAMES: [&str; 19] = [
 
 pub(super) fn is_builtin(name: &str) -> bool {
     NAMES.contains(&name)
+}
+
+/// `None` if Go has no function of this name.
+pub(super) fn cost(name: &str) -> Option<Cost> {
+    match name {
+        // `eq` counts the lists and maps that it compares: most are compared with `nil`.
+        "eq" | "ge" | "gt" | "index" | "le" | "len" | "lt" | "ne" | "not" | "slice" => {
+            Some(Cost::Lookup)
+        }
+        "print" | "println" => Some(Cost::Scan),
+        _ => is_builtin(name).then(Cost::default),
+    }
 }
 
 /// Calls the function; `None` if Go has none of this name.
@@ -28,9 +40,9 @@ pub(super) fn call(
     };
     Some(match name {
         "call" => invoke(arguments, budget),
-        "eq" => eq(arguments),
+        "eq" => eq(arguments, budget),
         "ne" => match arguments {
-            [_, _] => eq(arguments).map(|equal| Value::Bool(!equal.truth())),
+            [_, _] => eq(arguments, budget).map(|equal| Value::Bool(!equal.truth())),
             _ => Err("needs two arguments".to_string()),
         },
         "ge" => ordered(Ordering::is_ge),
@@ -44,23 +56,18 @@ pub(super) fn call(
         "len" => len(arguments),
         "index" => index(arguments),
         "slice" => slice(arguments),
-        "print" => text(arguments, budget).map(|()| printf::sprint(arguments)),
-        "println" => text(arguments, budget).map(|()| printf::sprintln(arguments)),
+        "print" => Ok(printf::sprint(arguments)),
+        "println" => Ok(printf::sprintln(arguments)),
         "printf" => formatted(arguments, budget),
-        "html" => text(arguments, budget).map(|()| escape::html(&plain(arguments)).into()),
-        "js" => text(arguments, budget).map(|()| escape::js(&plain(arguments)).into()),
-        "urlquery" => text(arguments, budget).map(|()| escape::url(&plain(arguments)).into()),
+        "html" => Ok(escape::html(&plain(arguments)).into()),
+        "js" => Ok(escape::js(&plain(arguments)).into()),
+        "urlquery" => Ok(escape::url(&plain(arguments)).into()),
         _ => return None,
     })
 }
 
 fn incomparable(a: &Value, b: &Value) -> String {
     format!("cannot compare {} with {}", a.kind(), b.kind())
-}
-
-/// Counts arguments that are written out.
-fn text(arguments: &[Value], budget: &Budget) -> Result<(), String> {
-    arguments.iter().try_for_each(|value| budget.read(value))
 }
 
 /// What the escaping functions escape: a string, or all arguments as `print` joins them.
@@ -79,7 +86,7 @@ fn invoke(arguments: &[Value], budget: &Budget) -> Result<Value, String> {
 }
 
 /// Whether the first argument equals one of the others.
-fn eq(arguments: &[Value]) -> Result<Value, String> {
+fn eq(arguments: &[Value], budget: &Budget) -> Result<Value, String> {
     let [first, others @ ..] = arguments else {
         return Err("needs two arguments".to_string());
     };
@@ -87,6 +94,9 @@ fn eq(arguments: &[Value]) -> Result<Value, String> {
         return Err("needs two arguments".to_string());
     }
     for other in others {
+        if first.depth() > 0 {
+            budget.scan(first.size().min(other.size()))?;
+        }
         if compare::equal(first, other) {
             return Ok(Value::Bool(true));
         }
@@ -181,7 +191,6 @@ fn slice(arguments: &[Value]) -> Result<Value, String> {
 }
 
 fn formatted(arguments: &[Value], budget: &Budget) -> Result<Value, String> {
-    text(arguments, budget)?;
     match arguments
         .split_first()
         .map(|(format, rest)| (format.as_str(), rest))

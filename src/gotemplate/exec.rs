@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::ast::{Branch, Command, Node, Operand, Pipeline, Term};
-use super::value::DEPTH_MAX;
-use super::{Absent, Budget, Fault, Functions, Value, builtins, format};
+use super::{Absent, Budget, Cost, Fault, Func, Functions, Value, builtins, format};
 
 /// Blocks, parentheses and templates can be nested this deep while they run.
 const NESTING_MAX: usize = 150;
+/// Looking through this many variables is one step.
+const VARIABLES_PER_STEP: usize = 32;
 
 pub(super) struct Run<'t> {
     defined: &'t BTreeMap<String, Rc<[Node]>>,
@@ -89,6 +90,7 @@ impl<'t> Run<'t> {
     }
 
     fn write(&mut self, bytes: &[u8], at: usize) -> Result<(), Fault> {
+        self.spend(1, at)?;
         let length = self.out.len() + bytes.len();
         let counted = self.budget.write(bytes.len(), length);
         counted.map_err(|why| Fault::new(at, why))?;
@@ -194,7 +196,7 @@ impl<'t> Run<'t> {
         for (key, item) in items {
             self.variables.truncate(scope);
             let pipeline = &branch.condition;
-            self.spend(1, pipeline.at)?;
+            self.spend(self.step(), pipeline.at)?;
             match &pipeline.variables[..] {
                 [] => {}
                 [name] => self.set(name, item.clone(), pipeline.declares),
@@ -211,6 +213,7 @@ impl<'t> Run<'t> {
     }
 
     fn template(&mut self, name: &str, dot: &Value, at: usize) -> Result<(), Fault> {
+        self.spend(1 + name.len() as u64 / 32, at)?;
         let Some(nodes) = self.defined.get(name).cloned() else {
             return Err(Fault::new(
                 at,
@@ -232,6 +235,11 @@ impl<'t> Run<'t> {
             Some((_, old)) => *old = value,
             None => self.variables.push((name.clone(), value)),
         }
+    }
+
+    /// The cost of an expression, which may look for a variable.
+    fn step(&self) -> u64 {
+        1 + (self.variables.len() / VARIABLES_PER_STEP) as u64
     }
 
     fn spend(&self, steps: u64, at: usize) -> Result<(), Fault> {
@@ -263,7 +271,7 @@ impl<'t> Run<'t> {
         last: Option<Value>,
     ) -> Result<Value, Fault> {
         let Operand { at, term, fields } = &command.first;
-        self.spend(1, *at)?;
+        self.spend(self.step(), *at)?;
         if let Term::Function(name) = term
             && fields.is_empty()
         {
@@ -284,7 +292,7 @@ impl<'t> Run<'t> {
         let value = self.field(&receiver, method, path.is_empty(), *at)?;
         let arguments = self.arguments(command, dot, last)?;
         match value {
-            Value::Func(method) => self.check((method.0)(&arguments, self.budget), &arguments, *at),
+            Value::Func(method) => self.method(&method, &arguments, *at),
             value if arguments.is_empty() => Ok(value),
             _ => Err(Fault::new(
                 *at,
@@ -328,7 +336,7 @@ impl<'t> Run<'t> {
     }
 
     fn operand(&mut self, operand: &Operand, dot: &Value) -> Result<Value, Fault> {
-        self.spend(1, operand.at)?;
+        self.spend(self.step(), operand.at)?;
         let base = self.term(&operand.term, dot, operand.at)?;
         self.fields(base, &operand.fields, operand.at)
     }
@@ -357,10 +365,11 @@ impl<'t> Run<'t> {
 
     /// Follows a chain of fields. Methods on the way are called.
     fn fields(&mut self, base: Value, path: &[Rc<str>], at: usize) -> Result<Value, Fault> {
+        self.spend(path.len() as u64 / 2, at)?;
         let mut value = base;
         for (step, name) in path.iter().enumerate() {
             value = match self.field(&value, name, step == 0, at)? {
-                Value::Func(method) => self.check((method.0)(&[], self.budget), &[], at)?,
+                Value::Func(method) => self.method(&method, &[], at)?,
                 value => value,
             };
         }
@@ -390,45 +399,19 @@ impl<'t> Run<'t> {
     }
 
     fn call(&self, name: &str, arguments: &[Value], at: usize) -> Result<Value, Fault> {
-        let result = match builtins::call(name, arguments, self.budget) {
-            Some(result) => result,
-            None => self.functions.call(name, arguments, self.budget),
+        let cost = builtins::cost(name).unwrap_or_else(|| self.functions.cost(name));
+        let function = || {
+            builtins::call(name, arguments, self.budget)
+                .unwrap_or_else(|| self.functions.call(name, arguments, self.budget))
         };
-        self.check(result, arguments, at)
-            .map_err(|fault| Fault::new(fault.at, format!("{name}: {}", fault.message)))
+        let result = self.budget.call(cost, arguments, function);
+        result.map_err(|why| Fault::new(at, format!("{name}: {why}")))
     }
 
-    /// Counts the work of a call, and limits how deep its result is nested.
-    fn check(
-        &self,
-        result: Result<Value, String>,
-        arguments: &[Value],
-        at: usize,
-    ) -> Result<Value, Fault> {
-        let value = result.map_err(|why| Fault::new(at, why))?;
-        let is_text = |value: &&Value| matches!(value, Value::String(_) | Value::Bytes(_));
-        for text in arguments.iter().filter(is_text) {
-            self.budget.read(text).map_err(|why| Fault::new(at, why))?;
-        }
-        let created = created(&value);
-        self.budget
-            .create(created)
-            .map_err(|why| Fault::new(at, why))?;
-        if value.depth() > DEPTH_MAX {
-            let why = format!("lists and maps are nested deeper than {DEPTH_MAX} levels");
-            return Err(Fault::new(at, why));
-        }
-        Ok(value)
-    }
-}
-
-/// The bytes of a value, if nothing else refers to it: then it is new.
-fn created(value: &Value) -> usize {
-    match value {
-        Value::String(text) if Rc::strong_count(text) == 1 => text.len(),
-        Value::Bytes(bytes) if Rc::strong_count(bytes) == 1 => bytes.len(),
-        Value::List(list) if Rc::strong_count(list) == 1 => size_of_val(list.items()),
-        Value::Map(map) if Rc::strong_count(map) == 1 => map.entries.len() * size_of::<Value>(),
-        _ => 0,
+    /// A method counts the work on its receiver itself.
+    fn method(&self, method: &Func, arguments: &[Value], at: usize) -> Result<Value, Fault> {
+        let function = || (method.0)(arguments, self.budget);
+        let result = self.budget.call(Cost::Lookup, arguments, function);
+        result.map_err(|why| Fault::new(at, why))
     }
 }

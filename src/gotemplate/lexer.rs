@@ -37,6 +37,11 @@ pub(super) struct Token {
 /// The characters that `{{-` and `-}}` remove.
 const SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
 
+/// The most tokens of a template. Each takes about 200 bytes, with its part of the syntax tree.
+const TOKENS_MAX: usize = 500_000;
+/// The longest name of a variable, field or function, in bytes.
+const NAME_MAX: usize = 256;
+
 struct Lexer<'s> {
     source: &'s str,
     left: &'s str,
@@ -77,9 +82,18 @@ impl<'s> Lexer<'s> {
         self.tokens.push(Token { kind, at, spaced });
     }
 
+    fn check_count(&self) -> Result<(), Fault> {
+        if self.tokens.len() > TOKENS_MAX {
+            let why = format!("the template has more than {TOKENS_MAX} words and signs");
+            return Err(Fault::new(self.at, why));
+        }
+        Ok(())
+    }
+
     fn source(&mut self) -> Result<(), Fault> {
         let mut trims_start = false;
         while let Some(length) = self.rest().find(self.left) {
+            self.check_count()?;
             let text = &self.rest()[..length];
             let start = self.at;
             self.at += length + self.left.len();
@@ -154,6 +168,7 @@ impl<'s> Lexer<'s> {
     /// Splits an action up to its right delimiter; returns whether the text after it is trimmed.
     fn action(&mut self) -> Result<bool, Fault> {
         loop {
+            self.check_count()?;
             let spaced = self.skip_space();
             let at = self.at;
             if let Some(trims) = self.close(spaced) {
@@ -207,6 +222,10 @@ impl<'s> Lexer<'s> {
     fn word(&mut self) -> Result<String, Fault> {
         let rest = self.rest();
         let end = rest.find(|c| !is_word(c)).unwrap_or(rest.len());
+        if end > NAME_MAX {
+            let why = format!("a name is longer than {NAME_MAX} bytes");
+            return Err(Fault::new(self.at, why));
+        }
         self.at += end;
         let ends = |c| SPACE.contains(&c) || ".,|:()=".contains(c);
         match self.peek() {
@@ -281,10 +300,8 @@ impl<'s> Lexer<'s> {
         let start = self.at;
         let rest = self.rest();
         let mut before = ' ';
-        let is_hex = rest
-            .trim_start_matches(['+', '-'])
-            .to_lowercase()
-            .starts_with("0x");
+        let unsigned = rest.strip_prefix(['+', '-']).unwrap_or(rest);
+        let is_hex = unsigned.starts_with("0x") || unsigned.starts_with("0X");
         let end = rest.find(|c: char| {
             let exponent = if is_hex { "pP" } else { "eE" };
             let sign = "+-".contains(c) && (before == ' ' || exponent.contains(before));

@@ -27,7 +27,7 @@ mod value;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-pub use budget::{Budget, Limits};
+pub use budget::{Budget, Cost, Limits};
 pub use compare::equal;
 pub use format::{print, quote};
 pub use printf::sprintf;
@@ -37,6 +37,11 @@ pub use value::{Func, List, Map, Struct, Value};
 pub trait Functions {
     /// Returns an error that says why the function cannot be called, if so.
     fn check(&self, name: &str) -> Result<(), String>;
+
+    /// What the function does with its arguments, which are counted before it is called.
+    fn cost(&self, _name: &str) -> Cost {
+        Cost::default()
+    }
 
     /// Calls a function that [`check`](Self::check) accepts.
     fn call(&self, name: &str, arguments: &[Value], budget: &Budget) -> Result<Value, String>;

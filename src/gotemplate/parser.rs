@@ -9,6 +9,8 @@ use super::{Fault, Functions, Value, builtins};
 
 /// Blocks and parentheses can be nested this deep.
 const DEPTH_MAX: usize = 60;
+/// This many variables can be visible at once.
+const VARIABLES_MAX: usize = 2000;
 
 pub(super) struct Parser<'f> {
     tokens: Vec<Token>,
@@ -273,6 +275,10 @@ impl<'f> Parser<'f> {
         }
         if declares {
             self.variables.extend(variables.iter().cloned());
+            if self.variables.len() > VARIABLES_MAX {
+                let why = format!("more than {VARIABLES_MAX} variables are declared");
+                return Err(Fault::new(at, why));
+            }
         }
         Ok(Pipeline {
             at,

@@ -6,6 +6,8 @@ use super::{Budget, Value, float, format};
 
 /// Larger widths are errors, as in Go.
 const WIDTH_MAX: i64 = 1_000_000;
+/// The most digits of a number. Rust panics beyond 65,535.
+const DIGITS_MAX: usize = 60_000;
 
 /// Joins values; a space separates two that are no strings.
 pub(super) fn sprint(values: &[Value]) -> Value {
@@ -108,7 +110,7 @@ impl<'v> Arguments<'v> {
             if length > WIDTH_MAX as usize {
                 return Err(format!("a width above {WIDTH_MAX}"));
             }
-            budget.create(length)?;
+            budget.fits(length)?;
         }
         self.choose(&mut rest);
         let Some(verb) = rest.chars().next() else {
@@ -119,7 +121,8 @@ impl<'v> Arguments<'v> {
             _ if verb == '%' => out.push('%'),
             Some(value) => {
                 self.next += 1;
-                write_value(spec, verb, value, out);
+                budget.read(value)?;
+                write_value(spec, verb, value, out, budget)?;
             }
             None => write!(out, "%!{verb}(MISSING)").expect("a string takes all text"),
         }
@@ -146,9 +149,12 @@ impl<'v> Arguments<'v> {
 
     /// `[2]` makes the second argument the next one.
     fn choose(&mut self, rest: &mut &str) {
-        let inner = rest.strip_prefix('[').and_then(|rest| rest.split_once(']'));
-        if let Some((number, after)) = inner
-            && let Ok(number @ 1..) = number.parse::<usize>()
+        let Some(inner) = rest.strip_prefix('[') else {
+            return;
+        };
+        let after = inner.trim_start_matches(|c: char| c.is_ascii_digit());
+        if let Ok(number @ 1..) = inner[..inner.len() - after.len()].parse::<usize>()
+            && let Some(after) = after.strip_prefix(']')
         {
             (self.next, self.chosen) = (number - 1, true);
             *rest = after;
@@ -157,7 +163,13 @@ impl<'v> Arguments<'v> {
 }
 
 /// Writes a value; of lists and maps, each element by itself.
-fn write_value(spec: Spec, verb: char, value: &Value, out: &mut String) {
+fn write_value(
+    spec: Spec,
+    verb: char,
+    value: &Value,
+    out: &mut String,
+    budget: &Budget,
+) -> Result<(), String> {
     // `%+v` adds the names of fields, but no signs.
     let signed = Spec {
         plus: spec.plus && verb != 'v',
@@ -169,11 +181,11 @@ fn write_value(spec: Spec, verb: char, value: &Value, out: &mut String) {
         Value::Nil => Some(format!("%!{verb}(<nil>)")),
         Value::List(list) => {
             let items = list.items().iter().map(|item| (None, item));
-            return write_all(spec, verb, ("[", "]"), items, out);
+            return write_all(spec, verb, ("[", "]"), items, out, budget);
         }
         Value::Map(map) => {
             let entries = map.entries.iter().map(|(key, item)| (Some(&**key), item));
-            return write_all(spec, verb, ("map[", "]"), entries, out);
+            return write_all(spec, verb, ("map[", "]"), entries, out, budget);
         }
         Value::Struct(structure) if structure.text.is_none() => {
             let name = |name: &&'static str| spec.plus.then_some(*name);
@@ -181,7 +193,7 @@ fn write_value(spec: Spec, verb: char, value: &Value, out: &mut String) {
                 .fields
                 .iter()
                 .map(|(own, value)| (name(own), value));
-            return write_all(spec, verb, ("{", "}"), fields, out);
+            return write_all(spec, verb, ("{", "}"), fields, out, budget);
         }
         Value::Bool(flag) => matches!(verb, 'v' | 't').then(|| pad(spec, &flag.to_string())),
         // JSON has one type of number, so both kinds of verbs take both types.
@@ -203,6 +215,9 @@ fn write_value(spec: Spec, verb: char, value: &Value, out: &mut String) {
             write!(out, "%!{verb}({kind}={shown})").expect("a string takes all text");
         }
     }
+    // A format can use an argument many times, and its width counts for each element.
+    budget.scan(spec.precision.unwrap_or(0).min(DIGITS_MAX) as u64)?;
+    budget.fits(out.len())
 }
 
 fn write_all<'v>(
@@ -211,7 +226,8 @@ fn write_all<'v>(
     (open, close): (&str, &str),
     items: impl Iterator<Item = (Option<&'v str>, &'v Value)>,
     out: &mut String,
-) {
+    budget: &Budget,
+) -> Result<(), String> {
     out.push_str(open);
     for (at, (key, item)) in items.enumerate() {
         if at > 0 {
@@ -221,9 +237,10 @@ fn write_all<'v>(
             out.push_str(key);
             out.push(':');
         }
-        write_value(spec, verb, item, out);
+        write_value(spec, verb, item, out, budget)?;
     }
     out.push_str(close);
+    budget.fits(out.len())
 }
 
 /// Fills up to the width.
@@ -294,6 +311,7 @@ fn character(spec: Spec, verb: char, number: i128) -> String {
 fn floating(spec: Spec, verb: char, number: f64) -> Option<String> {
     let size = number.abs();
     let digits = match verb {
+        _ if spec.precision > Some(DIGITS_MAX) => return None,
         'v' | 'g' => float::shortest(size, spec.precision),
         'G' => float::shortest(size, spec.precision).replace('e', "E"),
         'e' => float::exponential(size, spec.precision.or(Some(6))),
@@ -333,9 +351,11 @@ fn string(spec: Spec, verb: char, bytes: &[u8]) -> Option<String> {
         'q' => format::quote(text.as_bytes()),
         'x' | 'X' => {
             let separator = if spec.space { " " } else { "" };
-            let digits: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            let prefix = if spec.sharp { "0x" } else { "" };
-            let hex = format!("{prefix}{}", digits.join(separator));
+            let mut hex = String::from(if spec.sharp { "0x" } else { "" });
+            for (at, byte) in bytes.iter().enumerate() {
+                let separator = if at == 0 { "" } else { separator };
+                write!(hex, "{separator}{byte:02x}").expect("a string takes all text");
+            }
             if verb == 'X' { hex.to_uppercase() } else { hex }
         }
         _ => return None,

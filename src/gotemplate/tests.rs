@@ -341,7 +341,13 @@ fn every_template_ends() {
         "{{if ".to_string() + &"(".repeat(5000),
         ")".repeat(5000) + "}}{{end}}"
     );
-    let blocks = "{{if 1}}".repeat(5000);
+    let blocks = "{{if 1}}".repeat(100_000);
+    let call = |n: usize| format!("{{{{template \"{n}\"}}}}");
+    let define = |n: usize| format!("{{{{define \"{n}\"}}}}{}{{{{end}}}}", call(n + 1).repeat(2));
+    let doubling = (0..60).map(define).collect::<String>() + "{{define \"60\"}}{{end}}" + &call(0);
+    let words = format!("{{{{print{}}}}}", " 1".repeat(500_000));
+    let variables = "{{$a := 1}}".repeat(2000);
+    let name = format!("{{{{.{}}}}}", "a".repeat(257));
     for (template, expected) in [
         (
             "{{range 1000000000}}{{range 1000000000}}{{end}}{{end}}",
@@ -353,7 +359,7 @@ fn every_template_ends() {
         ),
         (
             "{{$s := \"ab\"}}{{range 100}}{{$s = print $s $s}}{{end}}",
-            "does too much work",
+            "the arguments are larger than 32 MiB",
         ),
         ("{{printf \"%1000000000d\" 1}}", "a width above 1000000"),
         (
@@ -366,8 +372,61 @@ fn every_template_ends() {
         ),
         (&deep, "nested deeper than 60 levels"),
         (&blocks, "nested deeper than 60 levels"),
+        (&doubling, "does too much work"),
+        (&words, "more than 500000 words"),
+        (&variables, "more than 2000 variables"),
+        (&name, "longer than 256 bytes"),
     ] {
         let error = run(template).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn long_chains_need_no_stack() {
+    let pipeline = format!("{{{{true{}}}}}", " | not".repeat(100_000));
+    assert_eq!(run(&pipeline).unwrap(), "true");
+    let fields = format!("{{{{.m{}}}}}", ".x".repeat(100_000));
+    assert!(run(&fields).unwrap_err().message.contains("there is no x"));
+    let branches = format!("{{{{if 0}}}}{}{{{{end}}}}", "{{else if 0}}".repeat(50_000));
+    let error = run(&branches).unwrap_err().message;
+    assert_eq!(error, "nested deeper than 60 levels");
+}
+
+/// A function that says nothing about its cost is not called with arguments that are too large.
+#[test]
+fn arguments_are_counted_before_the_call() {
+    struct Forgetful;
+    impl Functions for Forgetful {
+        fn check(&self, _: &str) -> Result<(), String> {
+            Ok(())
+        }
+
+        fn call(&self, _: &str, _: &[Value], _: &Budget) -> Result<Value, String> {
+            Err("was called".to_string())
+        }
+    }
+    let twice = |inner: Value, _| Value::list(vec![inner.clone(), inner]);
+    for (levels, expected) in [
+        (10, "new: was called"),
+        (18, "new: the arguments are larger than 4 MiB"),
+        (
+            90,
+            "new: the template does too much work or needs too much memory",
+        ),
+    ] {
+        let dot = (0..levels).fold(Value::Nil, twice);
+        let template = Template::parse("{{new .}}", Syntax::default(), &Forgetful).unwrap();
+        let budget = Budget::new(Limits::default());
+        let result = template.execute(&dot, &Forgetful, Absent::Zero, &budget);
+        assert_eq!(result.unwrap_err().message, expected);
+    }
+}
+
+#[test]
+fn a_precision_beyond_that_of_rust_is_no_panic() {
+    assert_eq!(
+        run("{{printf \"%.70000f\" 1.5}}").unwrap(),
+        "%!f(float64=1.5)"
+    );
 }

@@ -126,7 +126,7 @@ impl Value {
         let entries: BTreeMap<_, _> = entries.into_iter().map(|(k, v)| (k.into(), v)).collect();
         let mut extent = Extent::of(entries.values());
         let keys = entries.keys().map(|key| key.len() as u64 + VALUE_BYTES);
-        extent.bytes = extent.bytes.saturating_add(keys.sum());
+        extent.bytes = keys.fold(extent.bytes, u64::saturating_add);
         Self::Map(Rc::new(Map {
             entries,
             absent,
@@ -283,8 +283,9 @@ impl Value {
 
 /// The method of lists of tags.
 fn contains(list: Value) -> Value {
-    Value::method(move |arguments, _| match arguments {
+    Value::method(move |arguments, budget| match arguments {
         [wanted] => {
+            budget.read(&list)?;
             let mut items = list.as_list().unwrap_or_default().iter();
             Ok(Value::Bool(items.any(|item| super::equal(item, wanted))))
         }

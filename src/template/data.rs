@@ -8,6 +8,9 @@ use tumen_model::AllocId;
 use tumen_model::job::connect::{MeshService, ProxyIdentity};
 use tumen_model::time::Timestamp;
 
+/// How many values the templates of a task may read. The client watches each.
+pub const READS_MAX: usize = 2048;
+
 /// Something that a template reads.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Dependency {
@@ -116,6 +119,35 @@ pub enum Data {
     Names(Vec<String>),
     /// The value cannot be read, for this reason.
     Failed(String),
+}
+
+impl Data {
+    /// About the bytes that a template looks at when it reads this.
+    pub(crate) fn size(&self) -> usize {
+        /// A short string with its allocation.
+        const FIELD: usize = 32;
+        let texts = |texts: &[String]| texts.iter().map(|text| FIELD + text.len()).sum::<usize>();
+        let map = |map: &BTreeMap<String, String>| {
+            let entries = map
+                .iter()
+                .map(|(key, value)| FIELD + key.len() + value.len());
+            entries.sum::<usize>()
+        };
+        match self {
+            Self::Variable(variable) => variable.as_ref().map_or(0, |found| map(&found.items)),
+            Self::Variables(all) => all.iter().map(|one| FIELD + one.path.len()).sum(),
+            Self::Service(all) => all
+                .iter()
+                .map(|one| FIELD + texts(&one.tags) + map(&one.meta))
+                .sum(),
+            Self::Services(all) => all.iter().map(|one| FIELD + texts(&one.tags)).sum(),
+            Self::Nodes(all) => all.iter().map(|one| FIELD + map(&one.meta)).sum(),
+            Self::File(content) => content.as_ref().map_or(0, Vec::len),
+            Self::Secret(secret) => secret.as_ref().map_or(0, |found| map(&found.items())),
+            Self::Names(names) => texts(names),
+            Self::Token(_) | Self::Certificate(_) | Self::Sources(_) | Self::Failed(_) => 0,
+        }
+    }
 }
 
 /// A response of Vault.

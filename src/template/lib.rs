@@ -7,11 +7,13 @@
 
 mod data;
 mod functions;
+#[cfg(test)]
+mod limit_tests;
 mod render;
 #[cfg(test)]
 mod tests;
 
 pub use data::{
-    Data, Dependency, Instance, NodeInfo, ServiceSummary, Values, Variable, VaultSecret,
+    Data, Dependency, Instance, NodeInfo, READS_MAX, ServiceSummary, Values, Variable, VaultSecret,
 };
 pub use render::{Context, Rendered, Source, render};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::data::{Dependency, Values};
+use super::data::{Dependency, READS_MAX, Values};
 use super::functions::Scope;
 use tumen_gotemplate::{Absent, Budget, Limits, Syntax, Template, TemplateError, Value};
 use tumen_model::time::Timestamp;
@@ -61,24 +61,31 @@ pub fn render(
         left: source.left_delimiter,
         right: source.right_delimiter,
     };
-    let template = Template::parse(source.text, syntax, &scope)?;
+    let shortened = |error: TemplateError| TemplateError {
+        message: scope.redact(&error.message),
+        ..error
+    };
+    let template = Template::parse(source.text, syntax, &scope).map_err(shortened)?;
     let absent = if source.error_on_missing_key {
         Absent::Error
     } else {
         Absent::Zero
     };
     let result = template.execute(&Value::Nil, &scope, absent, &budget);
+    let reads_too_much = scope.reads_too_much();
     let (reads, missing) = scope.dependencies();
     match result {
+        Err(error) if reads_too_much => Err(TemplateError {
+            message: format!("the template reads more than {READS_MAX} values"),
+            ..error
+        }),
         Ok(content) if missing.is_empty() => Ok(Rendered {
             content,
             reads,
             missing,
         }),
-        Err(error) if missing.is_empty() => Err(TemplateError {
-            message: scope.redact(error.message),
-            ..error
-        }),
+        // What is missing cannot lessen the work.
+        Err(error) if missing.is_empty() || budget.spend(0).is_err() => Err(shortened(error)),
         // The error may be due to what is missing.
         Ok(_) | Err(_) => Ok(Rendered {
             content: Vec::new(),

@@ -208,6 +208,40 @@ async fn a_broken_template_fails_the_task_and_says_why() {
     node.until_event(&web, "the reason", named).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_templates_of_a_task_are_limited_together() {
+    let node = TestNode::new(37);
+    let (_client, _token) = node.start_client().await;
+    let chain = r#"{{ $f := "local/0" }}{{ range 99 }}{{ $f = file $f }}{{ end }}"#;
+    let link =
+        |n| json!({"DestPath": format!("local/{n}"), "EmbeddedTmpl": format!("local/{}", n + 1)});
+    for (n, links, text, expected) in [
+        (
+            1,
+            0,
+            r#"{{ range 700 }}{{ file (print "local/x" .) }}{{ end }}"#,
+            "read more than 2048 values",
+        ),
+        (
+            2,
+            0,
+            r#"{{ sprig_repeat 12000000 "x" }}"#,
+            "give more than 32 MiB",
+        ),
+        (3, 99, chain, "more files after 64 renderings"),
+    ] {
+        let file = |name| json!({"DestPath": name, "EmbeddedTmpl": text});
+        let files = (0..links)
+            .map(link)
+            .chain(["local/a", "local/b", "local/c"].map(file));
+        let web = with_templates(n, files.collect());
+        node.servers.place(web.clone());
+        let named = |e: &TaskEvent| e.message.contains(expected);
+        node.until_event(&web, expected, named).await;
+        node.until(web.id, AllocClientStatus::Failed).await;
+    }
+}
+
 /// The agent finds there which processes to end, and the tokens that a task does not see.
 #[tokio::test(start_paused = true)]
 async fn a_template_uses_no_files_of_the_agent() {

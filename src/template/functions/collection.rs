@@ -5,26 +5,26 @@ use std::rc::Rc;
 
 use super::arguments::{exactly, integer, list, text};
 use super::{Scope, Table};
-use tumen_gotemplate::{Value, equal};
+use tumen_gotemplate::{Budget, Value, equal};
 
 pub(super) const TABLE: Table = &[
     ("contains", |_, arguments| {
         let [wanted, within] = exactly(arguments)?;
         Ok(is_in(within, wanted).into())
     }),
-    ("containsAll", |_, arguments| {
-        Ok((some_in(arguments)?.all(|yes| yes)).into())
+    ("containsAll", |scope, arguments| {
+        Ok((some_in(scope, arguments)?.all(|yes| yes)).into())
     }),
-    ("containsAny", |_, arguments| {
-        Ok((some_in(arguments)?.any(|yes| yes)).into())
+    ("containsAny", |scope, arguments| {
+        Ok((some_in(scope, arguments)?.any(|yes| yes)).into())
     }),
-    ("containsNone", |_, arguments| {
-        Ok((!some_in(arguments)?.any(|yes| yes)).into())
+    ("containsNone", |scope, arguments| {
+        Ok((!some_in(scope, arguments)?.any(|yes| yes)).into())
     }),
-    ("containsNotAll", |_, arguments| {
-        Ok((!some_in(arguments)?.all(|yes| yes)).into())
+    ("containsNotAll", |scope, arguments| {
+        Ok((!some_in(scope, arguments)?.all(|yes| yes)).into())
     }),
-    ("explode", |_, arguments| {
+    ("explode", |scope, arguments| {
         let pair = |pair: &Value| {
             let field = |name| pair.field(name).map(Option::unwrap_or_default);
             Ok((text(&field("Key")?)?.to_string(), field("Value")?))
@@ -33,14 +33,15 @@ pub(super) const TABLE: Table = &[
             .iter()
             .map(pair)
             .collect();
-        explode(pairs?)
+        explode(pairs?, scope.budget)
     }),
-    ("explodeMap", |_, arguments| {
+    ("explodeMap", |scope, arguments| {
         let entries = entries(&exactly::<1>(arguments)?[0])?;
         explode(
             entries
                 .into_iter()
                 .map(|(key, value)| (key.to_string(), value)),
+            scope.budget,
         )
     }),
     ("in", |_, arguments| {
@@ -48,13 +49,13 @@ pub(super) const TABLE: Table = &[
         Ok(is_in(within, wanted).into())
     }),
     ("loop", numbers),
-    ("mergeMap", |_, arguments| {
+    ("mergeMap", |scope, arguments| {
         let [wins, other] = exactly(arguments)?;
-        merge(other, wins)
+        merge(other, wins, scope.budget)
     }),
-    ("mergeMapWithOverride", |_, arguments| {
+    ("mergeMapWithOverride", |scope, arguments| {
         let [other, wins] = exactly(arguments)?;
-        merge(other, wins)
+        merge(other, wins, scope.budget)
     }),
 ];
 
@@ -71,8 +72,14 @@ pub(super) fn is_in(within: &Value, wanted: &Value) -> bool {
 }
 
 /// For each item of the first list, whether the second has it.
-fn some_in(arguments: &[Value]) -> Result<impl Iterator<Item = bool>, String> {
+fn some_in<'v>(
+    scope: &Scope<'_>,
+    arguments: &'v [Value],
+) -> Result<impl Iterator<Item = bool> + use<'v>, String> {
     let [wanted, within] = exactly(arguments)?;
+    scope
+        .budget
+        .scan(within.size().saturating_mul(list(wanted)?.len() as u64))?;
     Ok(list(wanted)?.iter().map(|wanted| is_in(within, wanted)))
 }
 
@@ -84,6 +91,14 @@ pub(super) fn entries(value: &Value) -> Result<BTreeMap<Rc<str>, Value>, String>
     }
 }
 
+/// The value of one key.
+pub(super) fn entry(map: &Value, key: &str) -> Result<Option<Value>, String> {
+    match map {
+        Value::Map(map) => Ok(map.entries.get(key).cloned()),
+        other => entries(other).map(|_| None),
+    }
+}
+
 /// A tree of maps, or a value.
 enum Branch {
     Inner(BTreeMap<String, Branch>),
@@ -91,8 +106,11 @@ enum Branch {
 }
 
 /// Builds nested maps from keys with slashes.
-fn explode(pairs: impl IntoIterator<Item = (String, Value)>) -> Result<Value, String> {
-    let mut root = BTreeMap::new();
+fn explode(
+    pairs: impl IntoIterator<Item = (String, Value)>,
+    budget: &Budget,
+) -> Result<Value, String> {
+    let (mut root, mut folders) = (BTreeMap::new(), 0);
     for (key, value) in pairs {
         let mut folder = &mut root;
         let mut parts: Vec<_> = key.split('/').collect();
@@ -101,6 +119,8 @@ fn explode(pairs: impl IntoIterator<Item = (String, Value)>) -> Result<Value, St
             return Err("a key has more than 50 parts".to_string());
         }
         for part in parts {
+            folders += usize::from(!folder.contains_key(part));
+            budget.fits(folders * 512)?;
             let inner = folder.entry(part.to_string());
             match inner.or_insert_with(|| Branch::Inner(BTreeMap::new())) {
                 Branch::Inner(inner) => folder = inner,
@@ -126,11 +146,18 @@ fn value(branch: Branch) -> Value {
 }
 
 /// The entries of both maps; where both have a key, `wins` does, and inner maps are merged.
-pub(super) fn merge(other: &Value, wins: &Value) -> Result<Value, String> {
-    let mut merged = entries(other)?;
-    for (key, value) in entries(wins)? {
+pub(super) fn merge(other: &Value, wins: &Value, budget: &Budget) -> Result<Value, String> {
+    let (mut merged, wins) = (entries(other)?, entries(wins)?);
+    // Maps that share inner ones are larger than they look.
+    let keys = merged.keys().chain(wins.keys());
+    budget.scan(keys.map(|key| key.len() as u64 + 32).sum())?;
+    for (key, value) in wins {
         let value = match (merged.get(&key), &value) {
-            (Some(inner @ Value::Map(_)), Value::Map(_)) => merge(inner, &value)?,
+            (Some(inner @ Value::Map(old)), Value::Map(new)) => {
+                let entries = old.entries.len() + new.entries.len();
+                budget.create(512 + entries * size_of::<Value>())?;
+                merge(inner, &value, budget)?
+            }
             // An empty value counts as absent.
             (Some(inner), value) if !value.truth() => inner.clone(),
             _ => value,

@@ -1,6 +1,6 @@
 //! Consul's functions. Keys are items of variables; services and nodes are those of this cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::arguments::{list, optional, text, texts};
 use super::{Scope, Table, nomad};
@@ -234,7 +234,7 @@ fn by_port(arguments: &[Value]) -> Result<Value, String> {
 
 /// Groups services by the values of some meta keys, separated by commas; a key with `|int` is a
 /// number, which is padded.
-fn by_meta(_: &Scope<'_>, arguments: &[Value]) -> Result<Value, String> {
+fn by_meta(scope: &Scope<'_>, arguments: &[Value]) -> Result<Value, String> {
     let [keys, services] = super::arguments::exactly(arguments)?;
     let keys = text(keys)?;
     group(services, |service| {
@@ -246,6 +246,9 @@ fn by_meta(_: &Scope<'_>, arguments: &[Value]) -> Result<Value, String> {
             };
             let value = field(&meta, name)?;
             let value = value.as_str().unwrap_or_default();
+            scope
+                .budget
+                .create(size_of::<String>() + name.len() + value.len())?;
             if is_number {
                 let number = if value.is_empty() { "0" } else { value };
                 let number: i64 = number.parse().map_err(|_| format!("{name} is no number"))?;
@@ -273,8 +276,9 @@ fn service(scope: &Scope<'_>, arguments: &[Value]) -> Result<Value, String> {
     let parts: Result<Vec<&str>, String> = arguments.iter().map(text).collect();
     let query = parts?.join("|");
     let (query, statuses) = query.split_once('|').unwrap_or((&query, "passing"));
-    for status in statuses.split(',').map(str::trim) {
-        if !["any", "passing", "warning", "critical", "unknown"].contains(&status) {
+    let statuses: BTreeSet<&str> = statuses.split(',').map(str::trim).collect();
+    for status in &statuses {
+        if !["any", "passing", "warning", "critical", "unknown"].contains(status) {
             return Err(format!("the status {status:?} is unknown"));
         }
     }
@@ -291,9 +295,7 @@ fn service(scope: &Scope<'_>, arguments: &[Value]) -> Result<Value, String> {
     let name = name.to_string();
     let data = scope.read(&Dependency::Service { namespace, name });
     let accepts = |instance: &&Instance| {
-        let status = statuses
-            .split(',')
-            .any(|s| matches!(s.trim(), "any") || s == instance.status);
+        let status = statuses.contains("any") || statuses.contains(instance.status.as_str());
         status
             && (datacenter.is_empty() || datacenter == instance.datacenter)
             && tag.is_none_or(|tag| instance.tags.iter().any(|own| own == tag))
@@ -307,7 +309,8 @@ fn service(scope: &Scope<'_>, arguments: &[Value]) -> Result<Value, String> {
     } else {
         Vec::new()
     };
-    let node_of = |i: &Instance| nodes.iter().find(|node| node.id == i.node_id);
+    let by_id: BTreeMap<_, _> = nodes.iter().map(|node| (&node.id, node)).collect();
+    let node_of = |i: &Instance| by_id.get(&i.node_id).copied();
     // The nearest instances are those on the same node.
     let nearest = match near {
         "_agent" => scope.env("node.unique.id").map_or("", String::as_str),

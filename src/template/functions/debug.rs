@@ -13,10 +13,7 @@ pub(super) const TABLE: Table = &[
 
 /// The types and values, one on each line.
 fn dump(scope: &Scope<'_>, values: &[Value]) -> Result<Value, String> {
-    let line = |value: &Value| {
-        scope.budget.read(value)?;
-        sprintf("(%T) %+v\n", &[value.clone(), value.clone()], scope.budget)
-    };
+    let line = |value: &Value| sprintf("(%T) %+v\n", &[value.clone(), value.clone()], scope.budget);
     values
         .iter()
         .map(line)
@@ -28,8 +25,5 @@ fn format(scope: &Scope<'_>, arguments: &[Value]) -> Result<Value, String> {
     let Some((format, values)) = arguments.split_first() else {
         return Err("needs a format".to_string());
     };
-    values
-        .iter()
-        .try_for_each(|value| scope.budget.read(value))?;
     sprintf(text(format)?, values, scope.budget).map(Value::from)
 }

@@ -25,16 +25,16 @@ pub(super) const TABLE: Table = &[
             .encode(bytes(&exactly::<1>(arguments)?[0])?)
             .into())
     }),
-    ("parseJSON", |_, arguments| {
+    ("parseJSON", |scope, arguments| {
         match &*lossy(&exactly::<1>(arguments)?[0])? {
             "" => Ok(empty_map()),
-            text => json::parse(text),
+            text => json::parse(text, scope.budget),
         }
     }),
-    ("parseYAML", |_, arguments| {
+    ("parseYAML", |scope, arguments| {
         match &*lossy(&exactly::<1>(arguments)?[0])? {
             "" => Ok(empty_map()),
-            text => yaml::parse(text),
+            text => yaml::parse(text, scope.budget),
         }
     }),
     ("toJSON", |scope, arguments| {
@@ -59,8 +59,7 @@ pub(super) const TABLE: Table = &[
     }),
     ("toTOML", |scope, arguments| {
         let [value] = exactly(arguments)?;
-        scope.budget.read(value)?;
-        toml::write(value).map(Value::from)
+        toml::write(value, scope.budget).map(Value::from)
     }),
     ("toUnescapedJSON", |scope, arguments| {
         to_json(
@@ -84,7 +83,11 @@ pub(super) const TABLE: Table = &[
     }),
     ("toYAML", |scope, arguments| {
         let [value] = exactly(arguments)?;
-        scope.budget.read(value)?;
+        // Every line is indented, and a string can have one for every other byte.
+        let indented = value.size().saturating_mul(value.depth().into());
+        scope
+            .budget
+            .fits(usize::try_from(indented).unwrap_or(usize::MAX))?;
         yaml::write(value).map(Value::from)
     }),
 ];
@@ -110,6 +113,5 @@ pub(super) fn to_json(
     style: Style,
 ) -> Result<Value, String> {
     let [value] = exactly(arguments)?;
-    scope.budget.read(value)?;
-    Ok(json::write(value, style).into())
+    json::write(value, style, scope.budget).map(Value::from)
 }

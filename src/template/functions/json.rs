@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use tumen_gotemplate::{Value, print};
+use tumen_gotemplate::{Budget, Value, print};
 
 #[derive(Clone, Copy)]
 pub(super) struct Style {
@@ -13,7 +13,9 @@ pub(super) struct Style {
 }
 
 /// Numbers are floats, as in Go.
-pub(super) fn parse(text: &str) -> Result<Value, String> {
+pub(super) fn parse(text: &str, budget: &Budget) -> Result<Value, String> {
+    // The least that the maps will be charged, and about half of what they take here.
+    budget.fits(text.matches("{\"").count().saturating_mul(512))?;
     let parsed: serde_json::Value = serde_json::from_str(text).map_err(|error| {
         format!(
             "no valid JSON at line {}, column {}",
@@ -38,13 +40,19 @@ fn from_json(json: &serde_json::Value) -> Value {
     }
 }
 
-pub(super) fn write(value: &Value, style: Style) -> String {
+pub(super) fn write(value: &Value, style: Style, budget: &Budget) -> Result<String, String> {
     let mut out = String::new();
-    write_value(value, style, 0, &mut out);
-    out
+    write_value(value, style, 0, &mut out, budget)?;
+    Ok(out)
 }
 
-fn write_value(value: &Value, style: Style, depth: usize, out: &mut String) {
+fn write_value(
+    value: &Value,
+    style: Style,
+    depth: usize,
+    out: &mut String,
+    budget: &Budget,
+) -> Result<(), String> {
     match value {
         Value::Nil | Value::Func(_) => out.push_str("null"),
         Value::Bool(_) | Value::Int(_) | Value::Uint(_) => out.push_str(&print(value)),
@@ -53,11 +61,11 @@ fn write_value(value: &Value, style: Style, depth: usize, out: &mut String) {
         Value::Bytes(bytes) => string(&String::from_utf8_lossy(bytes), style, out),
         Value::List(list) => {
             let items = list.items().iter().map(|item| (None, item));
-            write_all(('[', ']'), items, style, depth, out);
+            write_all(('[', ']'), items, style, depth, out, budget)?;
         }
         Value::Map(map) => {
             let entries = map.entries.iter().map(|(key, value)| (Some(&**key), value));
-            write_all(('{', '}'), entries, style, depth, out);
+            write_all(('{', '}'), entries, style, depth, out, budget)?;
         }
         Value::Struct(structure) => match &structure.text {
             Some(text) => string(text, style, out),
@@ -66,10 +74,11 @@ fn write_value(value: &Value, style: Style, depth: usize, out: &mut String) {
                     .fields
                     .iter()
                     .map(|(name, value)| (Some(*name), value));
-                write_all(('{', '}'), fields, style, depth, out);
+                write_all(('{', '}'), fields, style, depth, out, budget)?;
             }
         },
     }
+    budget.fits(out.len())
 }
 
 fn write_all<'v>(
@@ -78,7 +87,8 @@ fn write_all<'v>(
     style: Style,
     depth: usize,
     out: &mut String,
-) {
+    budget: &Budget,
+) -> Result<(), String> {
     let new_line = |depth: usize, out: &mut String| {
         if style.pretty {
             out.push('\n');
@@ -97,12 +107,13 @@ fn write_all<'v>(
             string(key, style, out);
             out.push_str(if style.pretty { ": " } else { ":" });
         }
-        write_value(value, style, depth + 1, out);
+        write_value(value, style, depth + 1, out, budget)?;
     }
     if !is_empty {
         new_line(depth, out);
     }
     out.push(close);
+    Ok(())
 }
 
 fn string(text: &str, style: Style, out: &mut String) {

@@ -3,12 +3,14 @@
 mod arguments;
 mod collection;
 mod consul;
+mod cost;
 mod debug;
 mod encoding;
 mod hash;
 mod json;
 mod math;
 mod nomad;
+mod pattern;
 mod scope;
 mod scratch;
 mod sprig;
@@ -24,7 +26,7 @@ use std::sync::LazyLock;
 
 pub(super) use scope::Scope;
 
-use tumen_gotemplate::{Budget, Functions, Value};
+use tumen_gotemplate::{Budget, Cost, Functions, Value};
 
 type Function = fn(&Scope<'_>, &[Value]) -> Result<Value, String>;
 type Table = &'static [(&'static str, Function)];
@@ -50,6 +52,8 @@ static FUNCTIONS: LazyLock<BTreeMap<String, Function>> = LazyLock::new(|| {
     let sprig = sprig::functions().map(|(name, run)| (format!("{SPRIG}{name}"), run));
     own.chain(sprig).collect()
 });
+
+static COSTS: LazyLock<BTreeMap<&str, Cost>> = LazyLock::new(|| cost::listed().collect());
 
 /// The prefix of sprig's functions.
 const SPRIG: &str = "sprig_";
@@ -90,8 +94,20 @@ impl Functions for Scope<'_> {
         }
     }
 
+    fn cost(&self, name: &str) -> Cost {
+        let first = name.strip_prefix(SPRIG).and_then(sprig::first_name);
+        let cost = match first {
+            Some(first) => COSTS.get(format!("{SPRIG}{first}").as_str()),
+            None => COSTS.get(name),
+        };
+        cost.copied().unwrap_or_default()
+    }
+
     fn call(&self, name: &str, arguments: &[Value], _: &Budget) -> Result<Value, String> {
         match FUNCTIONS.get(name) {
+            Some(function) if cost::is_remembered(name) => {
+                self.remembered(name, arguments, || function(self, arguments))
+            }
             Some(function) => function(self, arguments),
             None => Err("there is no such function".to_string()),
         }
@@ -107,5 +123,15 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
 /// Whether the documentation shows the function under another name.
 #[cfg(test)]
 pub(super) fn is_second_name(name: &str) -> bool {
-    name.strip_prefix(SPRIG).is_some_and(sprig::is_second_name)
+    name.strip_prefix(SPRIG)
+        .and_then(sprig::first_name)
+        .is_some()
+}
+
+#[cfg(test)]
+#[test]
+fn costs_are_those_of_functions() {
+    for (name, _) in cost::listed() {
+        assert!(FUNCTIONS.contains_key(name), "{name:?}");
+    }
 }

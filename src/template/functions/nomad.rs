@@ -154,6 +154,9 @@ fn service(scope: &Scope<'_>, arguments: &[Value]) -> Result<Value, String> {
     };
     found.retain(|instance| tag.is_none_or(|tag| instance.tags.iter().any(|own| own == tag)));
     if let Some((count, key)) = choice {
+        scope
+            .budget
+            .scan(key.len().saturating_mul(found.len()) as u64)?;
         // An instance that comes or goes changes the choice of few keys.
         found.sort_by_cached_key(|instance| Sha256::digest(format!("{key}/{}", instance.id)));
         found.truncate(usize::try_from(count).unwrap_or(0));

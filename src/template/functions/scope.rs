@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::data::{Data, Dependency, Values, Variable};
+use crate::data::{Data, Dependency, READS_MAX, Values, Variable};
 use crate::render::Context;
 use tumen_gotemplate::{Budget, Value};
+use tumen_model::text::go_regex::Measured;
 
 /// Shorter values are not hidden in messages: that would make them unreadable.
 const SECRET_LENGTH_MIN: usize = 3;
+/// Messages can quote arguments of any size, and are cut after this many bytes.
+const MESSAGE_MAX: usize = 1024;
 
 pub(crate) struct Scope<'a> {
     pub(super) context: &'a Context<'a>,
@@ -24,6 +27,10 @@ pub(crate) struct Scope<'a> {
     /// The values of variables, which no message may contain.
     secrets: RefCell<BTreeSet<String>>,
     pub(super) scratch: Rc<RefCell<BTreeMap<Rc<str>, Value>>>,
+    /// The regular expressions that were compiled.
+    pub(super) patterns: RefCell<BTreeMap<String, Rc<Measured>>>,
+    /// The results of calls, by the name and the arguments.
+    results: RefCell<BTreeMap<Vec<String>, Value>>,
     /// How many random values were taken.
     pub(super) random: Cell<u64>,
 }
@@ -44,6 +51,8 @@ impl<'a> Scope<'a> {
             missing: RefCell::default(),
             secrets: RefCell::default(),
             scratch: Rc::default(),
+            patterns: RefCell::default(),
+            results: RefCell::default(),
             random: Cell::default(),
         }
     }
@@ -53,28 +62,91 @@ impl<'a> Scope<'a> {
         (self.reads.take(), self.missing.take())
     }
 
-    /// Hides the values of variables in a message, the longest first.
-    pub(crate) fn redact(&self, message: String) -> String {
-        let secrets = self.secrets.take();
-        let mut secrets: Vec<_> = secrets.iter().collect();
-        secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-        let hide = |text: String, secret: &&String| text.replace(secret.as_str(), "[redacted]");
-        secrets.iter().fold(message, hide)
+    /// The result of the first call of `name` with these arguments, if they are strings.
+    pub(super) fn remembered(
+        &self,
+        name: &str,
+        arguments: &[Value],
+        call: impl FnOnce() -> Result<Value, String>,
+    ) -> Result<Value, String> {
+        let texts = [Some(name)]
+            .into_iter()
+            .chain(arguments.iter().map(Value::as_str));
+        let Some(key) = texts
+            .map(|text| text.map(str::to_string))
+            .collect::<Option<Vec<_>>>()
+        else {
+            return call();
+        };
+        if let Some(result) = self.results.borrow().get(&key) {
+            return Ok(result.clone());
+        }
+        let result = call()?;
+        self.budget.keep(&result)?;
+        self.budget
+            .create(key.iter().map(|text| 64 + text.len()).sum())?;
+        self.results.borrow_mut().insert(key, result.clone());
+        Ok(result)
     }
 
-    /// The value of `dependency`. If it is not known yet, it is missing.
-    pub(super) fn read(&self, dependency: &Dependency) -> Option<Arc<Data>> {
-        self.reads.borrow_mut().insert(dependency.clone());
-        let data = self.values.get(dependency);
-        if data.is_none() {
-            self.miss(dependency.clone());
+    /// Whether the template has read more values than it may.
+    pub(crate) fn reads_too_much(&self) -> bool {
+        self.reads.borrow().len() > READS_MAX
+    }
+
+    /// Hides the values of variables in a message, and shortens it.
+    pub(crate) fn redact(&self, message: &str) -> String {
+        let shown = &message[..message.floor_char_boundary(MESSAGE_MAX)];
+        let mut hidden = vec![false; shown.len()];
+        for secret in self.secrets.take() {
+            // Also one that the cut goes through.
+            let searched = &message[..message.floor_char_boundary(shown.len() + secret.len())];
+            for (at, _) in searched.match_indices(&secret) {
+                let bytes = hidden.iter_mut().skip(at).take(secret.len());
+                bytes.for_each(|byte| *byte = true);
+            }
         }
-        data
+        let mut out = String::new();
+        for (at, c) in shown.char_indices() {
+            if !hidden[at] {
+                out.push(c);
+            } else if at == 0 || !hidden[at - 1] {
+                out.push_str("[redacted]");
+            }
+        }
+        if shown.len() < message.len() {
+            out.push('…');
+        }
+        out
+    }
+
+    /// The value of `dependency`. If it is not known yet, it is missing. Beyond the budget nothing
+    /// is known, and the evaluator fails when the function returns.
+    pub(super) fn read(&self, dependency: &Dependency) -> Option<Arc<Data>> {
+        if !self.reads.borrow().contains(dependency) {
+            // The client keeps several copies of the name.
+            self.budget
+                .spend(format!("{dependency:?}").len() as u64)
+                .ok()?;
+            self.reads.borrow_mut().insert(dependency.clone());
+        }
+        if self.reads_too_much() {
+            self.budget.spend(u64::MAX).ok()?;
+        }
+        let Some(data) = self.values.get(dependency) else {
+            self.miss(dependency.clone());
+            return None;
+        };
+        self.budget.scan(data.size() as u64).ok()?;
+        Some(data)
     }
 
     /// The task waits for `dependency`.
     pub(super) fn miss(&self, dependency: Dependency) {
-        self.missing.borrow_mut().insert(dependency);
+        // Beyond the budget, it was not read.
+        if self.reads.borrow().contains(&dependency) {
+            self.missing.borrow_mut().insert(dependency);
+        }
     }
 
     /// Passes a variable to `f`, if it exists.
@@ -85,11 +157,7 @@ impl<'a> Scope<'a> {
     ) -> Option<T> {
         match &*self.read(dependency)? {
             Data::Variable(Some(variable)) => {
-                let secrets = variable
-                    .items
-                    .values()
-                    .filter(|v| v.len() >= SECRET_LENGTH_MIN);
-                self.secrets.borrow_mut().extend(secrets.cloned());
+                variable.items.values().for_each(|value| self.hide(value));
                 Some(f(variable))
             }
             _ => None,
@@ -98,7 +166,7 @@ impl<'a> Scope<'a> {
 
     /// Hides a value in messages.
     pub(super) fn hide(&self, value: &str) {
-        if value.len() >= SECRET_LENGTH_MIN {
+        if value.len() >= SECRET_LENGTH_MIN && !self.secrets.borrow().contains(value) {
             self.secrets.borrow_mut().insert(value.to_string());
         }
     }

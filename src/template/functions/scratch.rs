@@ -8,6 +8,9 @@ use tumen_gotemplate::{Budget, Value};
 
 pub(super) const TABLE: Table = &[("scratch", |scope, _| Ok(scratch(scope)))];
 
+/// What an entry takes besides its key and what its value refers to.
+const ENTRY_BYTES: usize = 64;
+
 fn scratch(scope: &Scope<'_>) -> Value {
     let store = || scope.scratch.clone();
     let (has, get, set, set_new) = (store(), store(), store(), store());
@@ -31,16 +34,18 @@ fn scratch(scope: &Scope<'_>) -> Value {
         ),
         (
             "Set",
-            Value::method(move |arguments, _| {
+            Value::method(move |arguments, budget| {
                 let [key, value] = exactly(arguments)?;
+                budget.create(text(key)?.len() + ENTRY_BYTES)?;
                 set.borrow_mut().insert(text(key)?.into(), value.clone());
                 Ok("".into())
             }),
         ),
         (
             "SetX",
-            Value::method(move |arguments, _| {
+            Value::method(move |arguments, budget| {
                 let [key, value] = exactly(arguments)?;
+                budget.create(text(key)?.len() + ENTRY_BYTES)?;
                 let mut store = set_new.borrow_mut();
                 store
                     .entry(text(key)?.into())
@@ -84,8 +89,12 @@ fn map_set(
 ) -> Result<Value, String> {
     let [name, key, value] = exactly(arguments)?;
     let (name, key) = (text(name)?, text(key)?);
+    budget.create(key.len() + ENTRY_BYTES)?;
     let entries = match store.get(name) {
-        None => Store::new(),
+        None => {
+            budget.create(name.len() + 10 * ENTRY_BYTES)?;
+            Store::new()
+        }
         Some(Value::Map(map)) => {
             budget.create(map.entries.len() * size_of::<Value>())?;
             map.entries.clone()

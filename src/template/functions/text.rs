@@ -1,11 +1,11 @@
 //! Functions for strings. The string comes last, so that they can be used in a pipeline.
 
-use regex::Regex;
+use std::collections::BTreeSet;
 
 use super::arguments::{exactly, integer, list, lossy, text, texts};
+use super::pattern::Pattern;
 use super::{Scope, Table};
 use tumen_gotemplate::{Value, print};
-use tumen_model::text::go_regex;
 
 pub(super) const TABLE: Table = &[
     ("indent", |scope, arguments| {
@@ -17,13 +17,17 @@ pub(super) const TABLE: Table = &[
         let [separator, items] = exactly(arguments)?;
         join(scope, text(separator)?, list(items)?)
     }),
-    ("regexMatch", |_, arguments| {
+    ("regexMatch", |scope, arguments| {
         let [pattern, text] = texts(arguments)?;
-        Ok(compile(pattern)?.is_match(text).into())
+        Pattern::new(scope, pattern)?
+            .is_match(text)
+            .map(Value::from)
     }),
     ("regexReplaceAll", |scope, arguments| {
         let [pattern, new, text] = texts(arguments)?;
-        regex_replace(scope, &compile(pattern)?, new, text).map(Value::from)
+        Pattern::new(scope, pattern)?
+            .replace(text, new)
+            .map(Value::from)
     }),
     ("replaceAll", |scope, arguments| {
         let [old, new, text] = texts(arguments)?;
@@ -38,6 +42,7 @@ pub(super) const TABLE: Table = &[
         let pairs = text
             .trim()
             .split(outer)
+            .filter(|pair| pair.len() >= inner.len())
             .filter_map(|pair| pair.split_once(inner));
         let pairs = pairs.map(|(key, value)| (key, value.into()));
         Ok(Value::map_with(pairs, "".into(), Vec::new()))
@@ -53,7 +58,7 @@ pub(super) const TABLE: Table = &[
     }),
     ("trim", |_, arguments| {
         let [characters, text] = texts(arguments)?;
-        Ok(text.trim_matches(|c| characters.contains(c)).into())
+        Ok(trim(characters, text).into())
     }),
     ("trimPrefix", |_, arguments| {
         let [prefix, text] = texts(arguments)?;
@@ -87,7 +92,6 @@ pub(super) fn join(scope: &Scope<'_>, separator: &str, items: &[Value]) -> Resul
     scope
         .budget
         .create(separator.len().saturating_mul(items.len()))?;
-    items.iter().try_for_each(|item| scope.budget.read(item))?;
     let items: Vec<_> = items.iter().map(print).collect();
     Ok(items.join(separator).into())
 }
@@ -113,28 +117,10 @@ pub(super) fn replace(
     Ok(text.replace(old, new))
 }
 
-pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
-    go_regex::compile(pattern).map_err(|_| format!("{pattern:?} is no regular expression"))
-}
-
-/// Replaces matches; `$1` and `${name}` are groups of the match.
-pub(super) fn regex_replace(
-    scope: &Scope<'_>,
-    pattern: &Regex,
-    new: &str,
-    text: &str,
-) -> Result<String, String> {
-    let (mut out, mut end) = (String::new(), 0);
-    for found in pattern.captures_iter(text) {
-        let Some(whole) = found.get(0) else { continue };
-        out.push_str(&text[end..whole.start()]);
-        let start = out.len();
-        found.expand(new, &mut out);
-        scope.budget.create(out.len() - start)?;
-        end = whole.end();
-    }
-    out.push_str(&text[end..]);
-    Ok(out)
+/// Removes these characters from both ends.
+pub(super) fn trim<'t>(characters: &str, text: &'t str) -> &'t str {
+    let characters: BTreeSet<char> = characters.chars().collect();
+    text.trim_matches(|c| characters.contains(&c))
 }
 
 /// Makes the first letter of each word upper case.

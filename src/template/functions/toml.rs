@@ -2,15 +2,15 @@
 
 use std::rc::Rc;
 
-use tumen_gotemplate::{Value, print};
+use tumen_gotemplate::{Budget, Value, print};
 
 type Entry<'v> = (Rc<str>, &'v Value);
 
 /// A map or struct as a document: its plain values first, then its tables.
-pub(super) fn write(value: &Value) -> Result<String, String> {
+pub(super) fn write(value: &Value, budget: &Budget) -> Result<String, String> {
     let mut out = String::new();
     let entries = entries(value).ok_or("TOML needs a map")?;
-    table(&entries, &[], &mut out)?;
+    table(&entries, &[], &mut out, budget)?;
     Ok(out.trim().to_string())
 }
 
@@ -41,7 +41,14 @@ fn tables(value: &Value) -> Option<Vec<Vec<Entry<'_>>>> {
     }
 }
 
-fn table(all: &[Entry<'_>], path: &[String], out: &mut String) -> Result<(), String> {
+fn table(
+    all: &[Entry<'_>],
+    path: &[String],
+    out: &mut String,
+    budget: &Budget,
+) -> Result<(), String> {
+    // Each table repeats the keys above it.
+    budget.fits(out.len())?;
     let pad = "  ".repeat(path.len());
     let is_table = |value: &Value| entries(value).is_some() || tables(value).is_some();
     let (inner, plain): (Vec<_>, Vec<_>) = all.iter().partition(|(_, value)| is_table(value));
@@ -56,11 +63,11 @@ fn table(all: &[Entry<'_>], path: &[String], out: &mut String) -> Result<(), Str
         let (pad, name) = ("  ".repeat(path.len() - 1), path.join("."));
         if let Some(entries) = entries(value) {
             out.push_str(&format!("\n{pad}[{name}]\n"));
-            table(&entries, &path, out)?;
+            table(&entries, &path, out, budget)?;
         }
         for entries in tables(value).unwrap_or_default() {
             out.push_str(&format!("\n{pad}[[{name}]]\n"));
-            table(&entries, &path, out)?;
+            table(&entries, &path, out, budget)?;
         }
     }
     Ok(())

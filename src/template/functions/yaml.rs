@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use libyaml_safer::{Emitter, Encoding, MappingStyle, SequenceStyle};
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 
-use tumen_gotemplate::{Value, print};
+use tumen_gotemplate::{Budget, Value, print};
 
 /// Lists and maps can be nested this deep, including those of aliases.
 const DEPTH_MAX: usize = 64;
@@ -13,11 +13,12 @@ const DEPTH_MAX: usize = 64;
 const COPIES_MAX: u64 = 16 << 20;
 
 /// Parses the first document.
-pub(super) fn parse(text: &str) -> Result<Value, String> {
+pub(super) fn parse(text: &str, budget: &Budget) -> Result<Value, String> {
     let mut decoder = Decoder {
         parser: Parser::new_from_str(text),
         anchors: BTreeMap::new(),
         copied: 0,
+        budget,
     };
     decoder.next()?; // the start of the stream
     if decoder.next()? == Event::StreamEnd {
@@ -31,10 +32,12 @@ struct Decoder<'t> {
     parser: Parser<'t, StrInput<'t>>,
     anchors: BTreeMap<usize, Value>,
     copied: u64,
+    budget: &'t Budget,
 }
 
 impl<'t> Decoder<'t> {
     fn next(&mut self) -> Result<Event<'t>, String> {
+        self.budget.spend(4)?;
         match self.parser.next_event() {
             Some(Ok((event, _))) => Ok(event),
             Some(Err(error)) => {
@@ -70,6 +73,7 @@ impl<'t> Decoder<'t> {
             Event::MappingStart(anchor, _) => (anchor, self.map(depth)?),
             Event::Alias(anchor) => {
                 let value = self.anchors.get(&anchor).cloned().unwrap_or_default();
+                self.budget.read(&value)?;
                 self.copied = self.copied.saturating_add(value.size());
                 if self.copied > COPIES_MAX {
                     return Err("the aliases of the YAML expand to more than 16 MiB".to_string());
@@ -88,6 +92,7 @@ impl<'t> Decoder<'t> {
     }
 
     fn map(&mut self, depth: usize) -> Result<Value, String> {
+        self.budget.create(256)?;
         let mut entries = BTreeMap::new();
         loop {
             let key = match self.next()? {

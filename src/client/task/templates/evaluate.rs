@@ -3,13 +3,61 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::file::{Content, FileContext, TemplateFile};
+use tokio::sync::Semaphore;
+
+use super::file::{Content, FileContext, SIZE_MAX, TemplateFile};
 use super::read_files::ReadFiles;
 use super::saved::digest;
 use super::source::{WatchedValue, unknown};
 use tumen_model::Timestamp;
 use tumen_template as template;
-use tumen_template::{Data, Dependency, Rendered};
+use tumen_template::{Data, Dependency, READS_MAX, Rendered};
+
+/// How many templates are rendered at once: each may take hundreds of megabytes.
+static RENDERING: Semaphore = Semaphore::const_new(2);
+
+/// How often in a row a template is rendered because it has found more files to read.
+const ROUNDS_MAX: usize = 64;
+/// The size of all files that a template reads.
+const FILES_BYTES_MAX: usize = 2 * SIZE_MAX;
+/// The size of all rendered files of a task, which stay in memory.
+const TEXTS_BYTES_MAX: usize = 2 * SIZE_MAX;
+
+/// What templates hold while their task exists.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Held {
+    /// The values and files that are watched.
+    reads: usize,
+    /// The size of the texts.
+    bytes: usize,
+}
+
+impl Held {
+    /// What all files but the one at `except` hold.
+    pub(super) fn by_others(files: &[TemplateFile], except: usize) -> Self {
+        let others = files.iter().enumerate().filter(|(at, _)| *at != except);
+        others.fold(Self::default(), |sum, (_, file)| Self {
+            reads: sum.reads + file.watched.len() + file.read_files.count(),
+            bytes: sum.bytes + file.text.as_ref().map_or(0, Vec::len),
+        })
+    }
+
+    /// Returns an error if the task has no room for this, too.
+    fn check(self, rendered: &Rendered) -> Result<(), String> {
+        if self.reads + rendered.reads.len() > READS_MAX {
+            return Err(format!(
+                "the templates of the task read more than {READS_MAX} values"
+            ));
+        }
+        if self.bytes + rendered.content.len() > TEXTS_BYTES_MAX {
+            let max = TEXTS_BYTES_MAX >> 20;
+            return Err(format!(
+                "the templates of the task give more than {max} MiB"
+            ));
+        }
+        Ok(())
+    }
+}
 
 /// A complete text.
 pub(super) struct Evaluated {
@@ -34,18 +82,27 @@ impl TemplateFile {
             Content::Proxy(proxy) => return self.evaluate_proxy(&proxy, context),
         }
         let mut files = Known::new();
+        let (mut file_bytes, mut rounds) = (0, 0);
         self.read_files = ReadFiles::default();
-        loop {
+        while rounds < ROUNDS_MAX {
             let mut known = known(&mut self.watched);
             known.extend(files.clone());
             let rendered = self.render_once(source, context, known.clone()).await?;
+            self.others.check(&rendered)?;
             self.watched.retain(|key, _| rendered.reads.contains(key));
-            let mut found_new = false;
+            let (mut found_new, known_files) = (false, files.len());
             for key in &rendered.reads {
                 if let Dependency::File { path } = key {
                     if !files.contains_key(key) {
-                        let file = Data::File(self.read_files.read(path, context).await?);
-                        files.insert(key.clone(), Arc::new(file));
+                        let file = self.read_files.read(path, context).await?;
+                        file_bytes += file.as_ref().map_or(0, Vec::len);
+                        if file_bytes > FILES_BYTES_MAX || files.len() >= READS_MAX {
+                            let max = FILES_BYTES_MAX >> 20;
+                            return Err(format!(
+                                "the template reads more than {READS_MAX} files or {max} MiB"
+                            ));
+                        }
+                        files.insert(key.clone(), Arc::new(Data::File(file)));
                         found_new = true;
                     }
                 } else if !self.watched.contains_key(key) {
@@ -56,6 +113,7 @@ impl TemplateFile {
                 }
             }
             if found_new {
+                rounds += usize::from(files.len() > known_files);
                 continue;
             }
             let missing = rendered.missing.iter();
@@ -69,6 +127,9 @@ impl TemplateFile {
                 inputs: digest(format!("{source:?}{env:?}{known:?}")),
             }));
         }
+        Err(format!(
+            "the template still finds more files after {ROUNDS_MAX} renderings"
+        ))
     }
 
     async fn render_once(
@@ -99,7 +160,10 @@ impl TemplateFile {
             };
             template::render(&source, &context, &known)
         };
-        let rendered = context.env.run_cpu_bound("template", render).await;
+        let rendered = context
+            .env
+            .run_in_turn(&RENDERING, "template", render)
+            .await;
         let rendered = rendered.map_err(|error| error.to_string())?;
         rendered.map_err(|error| error.to_string())
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::connect::Proxy;
+use super::evaluate::Held;
 use super::read_files::ReadFiles;
 use super::saved::{SavedFile, digest};
 use super::source::{TaskReads, WatchedValue};
@@ -91,6 +92,8 @@ pub(super) struct TemplateFile {
     again: bool,
     pub(super) watched: BTreeMap<Dependency, WatchedValue>,
     pub(super) read_files: ReadFiles,
+    /// What the task's other files hold, while this one is rendered.
+    pub(super) others: Held,
     /// What it waits for, and whether that does not exist.
     pub(super) unknown: BTreeSet<(String, bool)>,
     /// For random values in the file, which stay the same as long as the task exists.
@@ -124,6 +127,7 @@ impl TemplateFile {
             again: false,
             watched: BTreeMap::new(),
             read_files: ReadFiles::default(),
+            others: Held::default(),
             unknown: BTreeSet::new(),
             written,
             text: None,

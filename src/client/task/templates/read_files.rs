@@ -27,6 +27,10 @@ pub(super) struct ReadFiles {
 }
 
 impl ReadFiles {
+    pub(super) fn count(&self) -> usize {
+        self.versions.len()
+    }
+
     /// Reads a file; `None`: it does not exist.
     pub(super) async fn read(
         &mut self,

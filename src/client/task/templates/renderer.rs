@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::change::{PendingChange, Reaction};
 use super::connect::Proxy;
+use super::evaluate::Held;
 use super::file::{Content, FileContext, FileValues, Outcome, TemplateConfig, TemplateFile};
 use super::identity::{token_files, vault_files};
 use super::script;
@@ -231,6 +232,7 @@ impl Run {
                 continue;
             }
             let recovered = requests.process.is_some() && requests.starts == 0;
+            self.files[at].others = Held::by_others(&self.files, at);
             match self.files[at].render(context, recovered).await {
                 Outcome::Waiting | Outcome::Unchanged => {}
                 Outcome::New => {

@@ -44,9 +44,8 @@ pub(super) const TABLE: Table = &[
     ("deepCopy", |_, arguments| {
         Ok(exactly::<1>(arguments)?[0].clone())
     }),
-    ("deepEqual", |scope, arguments| {
+    ("deepEqual", |_, arguments| {
         let [a, b] = exactly(arguments)?;
-        scope.budget.read(a)?;
         Ok(equal(a, b).into())
     }),
     ("default", |_, arguments| match arguments {
@@ -65,13 +64,13 @@ pub(super) const TABLE: Table = &[
             .map_or("".into(), Value::from))
     }),
     ("expandenv", |scope, arguments| {
-        Ok(expand(scope, texts::<1>(arguments)?[0]).into())
+        expand(scope, texts::<1>(arguments)?[0]).map(Value::from)
     }),
     ("fail", |_, arguments| {
         Err(texts::<1>(arguments)?[0].to_string())
     }),
-    ("fromJson", |_, arguments| {
-        json::parse(texts::<1>(arguments)?[0])
+    ("fromJson", |scope, arguments| {
+        json::parse(texts::<1>(arguments)?[0], scope.budget)
     }),
     ("hello", |_, _| Ok("Hello!".into())),
     ("kindIs", |_, arguments| {
@@ -115,9 +114,8 @@ pub(super) const TABLE: Table = &[
             },
         )
     }),
-    ("toString", |scope, arguments| {
+    ("toString", |_, arguments| {
         let [value] = exactly(arguments)?;
-        scope.budget.read(value)?;
         Ok(print(value).into())
     }),
     ("typeIs", |_, arguments| {
@@ -163,12 +161,14 @@ fn kind_of(value: &Value) -> &'static str {
 }
 
 /// Replaces `$NAME` and `${NAME}`.
-fn expand(scope: &Scope<'_>, text: &str) -> String {
+fn expand(scope: &Scope<'_>, text: &str) -> Result<String, String> {
     let (mut out, mut rest) = (String::new(), text);
+    let after_last_brace = text.rsplit('}').next().map_or(0, str::len);
     while let Some((before, after)) = rest.split_once('$') {
         out.push_str(before);
         let (name, after) = match after
             .strip_prefix('{')
+            .filter(|after| after.len() > after_last_brace)
             .and_then(|after| after.split_once('}'))
         {
             Some((name, after)) => (name, after),
@@ -181,9 +181,10 @@ fn expand(scope: &Scope<'_>, text: &str) -> String {
             "" => out.push('$'),
             name => out.push_str(scope.env(name).map_or("", String::as_str)),
         }
+        scope.budget.fits(out.len())?;
         rest = after;
     }
-    out + rest
+    Ok(out + rest)
 }
 
 const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";

@@ -114,17 +114,22 @@ pub(super) const TABLE: Table = &[
     ("uniq", |scope, arguments| {
         let mut unique: Vec<Value> = Vec::new();
         for item in list(&exactly::<1>(arguments)?[0])? {
-            scope.budget.spend(unique.len() as u64 / 8)?;
+            // Comparing ends at the first difference, which mostly comes early.
+            let compared = item.size().saturating_mul(unique.len() as u64);
+            scope.budget.scan(compared / 8)?;
             if !unique.iter().any(|own| equal(own, item)) {
                 unique.push(item.clone());
             }
         }
         Ok(Value::list(unique))
     }),
-    ("without", |_, arguments| {
+    ("without", |scope, arguments| {
         let Some((items, removed)) = arguments.split_first() else {
             return Err("needs a list".to_string());
         };
+        scope
+            .budget
+            .scan(items.size().saturating_mul(removed.len() as u64))?;
         let keeps = |item: &&Value| !removed.iter().any(|removed| equal(removed, item));
         Ok(list(items)?.iter().filter(keeps).cloned().collect())
     }),

@@ -1,20 +1,25 @@
 //! Maps.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use super::Table;
 use super::arguments::{exactly, list, text};
-use super::collection::{entries, merge};
+use super::collection::{entries, entry, merge};
 use tumen_gotemplate::{Value, print};
 
 pub(super) const TABLE: Table = &[
-    ("dict", |_, arguments| {
-        let pair = |pair: &[Value]| match pair {
-            [key, value] => (print(key), value.clone()),
-            [key, ..] => (print(key), "".into()),
-            [] => Default::default(),
+    ("dict", |scope, arguments| {
+        let pair = |pair: &[Value]| {
+            scope
+                .budget
+                .create(usize::try_from(pair[0].size()).unwrap_or(usize::MAX))?;
+            Ok((
+                print(&pair[0]),
+                pair.get(1).cloned().unwrap_or_else(|| "".into()),
+            ))
         };
-        Ok(Value::map(arguments.chunks(2).map(pair)))
+        let pairs: Result<Vec<_>, String> = arguments.chunks(2).map(pair).collect();
+        Ok(Value::map(pairs?))
     }),
     ("dig", |_, arguments| {
         let [path @ .., default, map] = arguments else {
@@ -22,7 +27,7 @@ pub(super) const TABLE: Table = &[
         };
         let mut value = map.clone();
         for key in path {
-            match entries(&value)?.remove(text(key)?) {
+            match entry(&value, text(key)?)? {
                 Some(inner) => value = inner,
                 None => return Ok(default.clone()),
             }
@@ -31,13 +36,11 @@ pub(super) const TABLE: Table = &[
     }),
     ("get", |_, arguments| {
         let [map, key] = exactly(arguments)?;
-        Ok(entries(map)?
-            .remove(text(key)?)
-            .unwrap_or_else(|| "".into()))
+        Ok(entry(map, text(key)?)?.unwrap_or_else(|| "".into()))
     }),
     ("hasKey", |_, arguments| {
         let [map, key] = exactly(arguments)?;
-        Ok(entries(map)?.contains_key(text(key)?).into())
+        Ok(entry(map, text(key)?)?.is_some().into())
     }),
     ("keys", |_, maps| {
         let mut keys = Vec::new();
@@ -47,15 +50,18 @@ pub(super) const TABLE: Table = &[
         Ok(Value::list(keys))
     }),
     // The first map wins.
-    ("merge", |_, maps| {
+    ("merge", |scope, maps| {
         maps.iter()
             .rev()
-            .try_fold(Value::map::<&str>([]), |all, map| merge(&all, map))
+            .try_fold(Value::map::<&str>([]), |all, map| {
+                merge(&all, map, scope.budget)
+            })
     }),
     // The last map wins.
-    ("mergeOverwrite", |_, maps| {
-        maps.iter()
-            .try_fold(Value::map::<&str>([]), |all, map| merge(&all, map))
+    ("mergeOverwrite", |scope, maps| {
+        maps.iter().try_fold(Value::map::<&str>([]), |all, map| {
+            merge(&all, map, scope.budget)
+        })
     }),
     ("omit", |_, arguments| select(arguments, false)),
     ("pick", |_, arguments| select(arguments, true)),
@@ -65,7 +71,7 @@ pub(super) const TABLE: Table = &[
         };
         let mut found = Vec::new();
         for map in maps {
-            found.extend(entries(map)?.remove(text(key)?));
+            found.extend(entry(map, text(key)?)?);
         }
         Ok(Value::list(found))
     }),
@@ -81,14 +87,14 @@ fn select(arguments: &[Value], among: bool) -> Result<Value, String> {
     let Some((map, keys)) = arguments.split_first() else {
         return Err("needs a map".to_string());
     };
-    let mut wanted = Vec::new();
+    let mut wanted = BTreeSet::new();
     for key in keys {
         match key {
             Value::List(_) => wanted.extend(list(key)?.iter().map(print)),
-            key => wanted.push(text(key)?.to_string()),
+            key => wanted.extend([text(key)?.to_string()]),
         }
     }
-    let mut selected: BTreeMap<_, _> = entries(map)?;
-    selected.retain(|key, _| wanted.iter().any(|wanted| **wanted == **key) == among);
+    let mut selected = entries(map)?;
+    selected.retain(|key, _| wanted.contains(&**key) == among);
     Ok(Value::map(selected))
 }

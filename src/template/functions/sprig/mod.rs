@@ -11,7 +11,9 @@ mod random;
 mod text;
 mod url;
 
-use super::{Function, Scope, Table, arguments, collection, hash, json, text as own, time};
+use super::{
+    Function, Scope, Table, arguments, collection, hash, json, pattern, text as own, time,
+};
 
 /// The functions without their prefix.
 const TABLES: [Table; 8] = [
@@ -105,7 +107,8 @@ pub(super) fn functions() -> impl Iterator<Item = (&'static str, Function)> {
     all().chain(same)
 }
 
-#[cfg(test)]
-pub(super) fn is_second_name(name: &str) -> bool {
-    SAME.iter().any(|(own, _)| *own == name)
+/// The function that `name` is a second name of.
+pub(super) fn first_name(name: &str) -> Option<&'static str> {
+    let found = SAME.iter().find(|(own, _)| *own == name);
+    found.map(|(_, first)| *first)
 }

@@ -1,6 +1,7 @@
 //! Strings.
 
 use super::arguments::{exactly, integer, text, texts};
+use super::pattern::Pattern;
 use super::{Scope, Table, own};
 use tumen_gotemplate::{Value, print, quote};
 
@@ -81,26 +82,23 @@ pub(super) const TABLE: Table = &[
             .join(" ")
             .into())
     }),
-    ("regexFind", |_, arguments| {
+    ("regexFind", |scope, arguments| {
         let [pattern, text] = texts(arguments)?;
-        Ok(own::compile(pattern)?
-            .find(text)
-            .map_or("", |found| found.as_str())
-            .into())
+        let found = Pattern::new(scope, pattern)?.find(text, 1)?.pop();
+        Ok(text[found.unwrap_or_default()].into())
     }),
-    ("regexFindAll", |_, arguments| {
+    ("regexFindAll", |scope, arguments| {
         let [pattern, value, count] = exactly(arguments)?;
-        let (pattern, count) = (own::compile(text(pattern)?)?, integer(count)?);
-        let count = usize::try_from(count).unwrap_or(usize::MAX);
-        Ok(pattern
-            .find_iter(text(value)?)
-            .take(count)
-            .map(|found| found.as_str())
-            .collect())
+        let (pattern, value) = (Pattern::new(scope, text(pattern)?)?, text(value)?);
+        let count = usize::try_from(integer(count)?).unwrap_or(usize::MAX);
+        let found = pattern.find(value, count)?.into_iter();
+        Ok(found.map(|found| &value[found]).collect())
     }),
-    ("regexMatch", |_, arguments| {
+    ("regexMatch", |scope, arguments| {
         let [pattern, text] = texts(arguments)?;
-        Ok(own::compile(pattern)?.is_match(text).into())
+        Pattern::new(scope, pattern)?
+            .is_match(text)
+            .map(Value::from)
     }),
     ("regexQuoteMeta", |_, arguments| {
         let mut out = String::new();
@@ -114,18 +112,22 @@ pub(super) const TABLE: Table = &[
     }),
     ("regexReplaceAll", |scope, arguments| {
         let [pattern, text, new] = texts(arguments)?;
-        own::regex_replace(scope, &own::compile(pattern)?, new, text).map(Value::from)
+        Pattern::new(scope, pattern)?
+            .replace(text, new)
+            .map(Value::from)
     }),
     ("regexReplaceAllLiteral", |scope, arguments| {
         let [pattern, text, new] = texts(arguments)?;
         let new = new.replace('$', "$$");
-        own::regex_replace(scope, &own::compile(pattern)?, &new, text).map(Value::from)
+        Pattern::new(scope, pattern)?
+            .replace(text, &new)
+            .map(Value::from)
     }),
-    ("regexSplit", |_, arguments| {
+    ("regexSplit", |scope, arguments| {
         let [pattern, value, count] = exactly(arguments)?;
-        let (pattern, value) = (own::compile(text(pattern)?)?, text(value)?);
+        let (pattern, value) = (Pattern::new(scope, text(pattern)?)?, text(value)?);
         let count = usize::try_from(integer(count)?).unwrap_or(usize::MAX);
-        Ok(pattern.splitn(value, count).collect())
+        Ok(pattern.split(value, count)?.into_iter().collect())
     }),
     ("repeat", |scope, arguments| {
         let [count, value] = exactly(arguments)?;
@@ -177,7 +179,7 @@ pub(super) const TABLE: Table = &[
     }),
     ("trimAll", |_, arguments| {
         let [characters, text] = texts(arguments)?;
-        Ok(text.trim_matches(|c| characters.contains(c)).into())
+        Ok(own::trim(characters, text).into())
     }),
     ("trimPrefix", |_, arguments| {
         let [prefix, text] = texts(arguments)?;
