@@ -130,7 +130,7 @@ impl Attempts {
 }
 
 /// The part of an address that its owner cannot change at will.
-fn network(from: IpAddr) -> IpAddr {
+pub(super) fn network(from: IpAddr) -> IpAddr {
     match from.to_canonical() {
         IpAddr::V6(ip) => {
             let [a, b, c, d, ..] = ip.segments();

@@ -11,7 +11,6 @@ use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use tumen_env::TaskSet;
@@ -23,6 +22,7 @@ use tumen_rpc::{
 
 use super::App;
 use super::blocking;
+use super::body_budget::BodyMemory;
 use super::error::HttpError;
 use super::kept_json::{KeptJson, Row, WriteRow};
 use super::params::Params;
@@ -58,7 +58,7 @@ pub(crate) struct Ctx {
     pub body: Bytes,
     pub upgrade: Mutex<Option<OnUpgrade>>,
     /// The body's part of the memory limit for all request bodies.
-    pub _body_memory: Option<OwnedSemaphorePermit>,
+    pub _body_memory: Option<BodyMemory>,
 }
 
 impl Ctx {

@@ -1,13 +1,8 @@
 //! Handles a request: reads its body, calls its route and adds the common headers.
-//!
-//! The bodies of all requests in progress share a memory limit. If there is not enough memory for a
-//! body, its request waits, and fails with 503 after a timeout.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::http::header::CONNECTION;
 use axum::http::request::Parts;
@@ -15,14 +10,13 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use tumen_env::{TaskSet, timeout};
+use tumen_env::TaskSet;
 use tumen_model::text::address::IpRange;
-use tumen_rpc::frame::RESPONSE_MAX;
 use tumen_rpc::{CallerApi, CallerNodes};
 
 use super::attempts::{Attempts, signs_in};
+use super::body::BodyReader;
 use super::client_address::client_address;
 use super::context::Ctx;
 use super::error::HttpError;
@@ -32,8 +26,9 @@ use super::params::Params;
 use super::response_budget::ResponseBudget;
 use super::{App, identity, page_form, routes};
 
-/// The minimum number of bytes that a body counts, because of the data decoded from it.
-const BODY_MEMORY_MIN: u32 = 64 << 10;
+/// The largest request header, in bytes. hyper refuses those with more than 100 lines itself, but
+/// looks at the size only between two reads.
+const HEADER_MAX: usize = 64 << 10;
 
 /// Response extension: the body is a stream, to be sent without buffering or compression.
 #[derive(Clone, Copy)]
@@ -50,8 +45,7 @@ pub(super) struct RequestHandler {
     origins: OriginPolicy,
     trusted_proxies: Vec<IpRange>,
     attempts: Attempts,
-    /// The memory that is free for request bodies, in bytes.
-    body_memory: Arc<Semaphore>,
+    bodies: BodyReader,
     pub(super) response_budget: ResponseBudget,
     kept_json: KeptJson,
 }
@@ -73,7 +67,7 @@ impl RequestHandler {
             headers: headers.collect(),
             origins: OriginPolicy::new(&info, loopback),
             attempts: Attempts::new(app.limits.sign_in_failures),
-            body_memory: Arc::new(Semaphore::new(app.limits.bodies_max as usize)),
+            bodies: BodyReader::new(&app.limits),
             response_budget: ResponseBudget::new(app.limits.bodies_max),
             kept_json: KeptJson::default(),
             app,
@@ -165,6 +159,7 @@ impl RequestHandler {
     /// Reads the request's body and creates the context for its route.
     async fn context(&self, request: Request, from: SocketAddr) -> Result<Box<Ctx>, HttpError> {
         let (mut parts, body) = request.into_parts();
+        check_header_size(&parts)?;
         self.origins.check(&parts)?;
         self.check_attempts(&parts, from.ip()).await?;
         let mut app = self.app.clone();
@@ -180,7 +175,10 @@ impl RequestHandler {
         app.api = Arc::new(CallerApi::new(app.api, caller.clone()));
         app.nodes = Arc::new(CallerNodes::new(app.nodes, caller.clone()));
         let upgrade = parts.extensions.remove::<OnUpgrade>();
-        let (body, body_memory) = self.body(parts.uri.path(), body).await?;
+        let body = self
+            .bodies
+            .read(&app, (&caller, from.ip()), parts.uri.path(), body);
+        let (body, body_memory) = body.await?;
         let params = Params::parse(parts.uri.query().unwrap_or_default());
         let waits = params.get("index").is_some();
         Ok(Box::new(Ctx {
@@ -223,93 +221,23 @@ impl RequestHandler {
         let api = &*self.app.api;
         self.attempts.check(now, from, &caller, api).await
     }
-
-    /// Reads the body, and returns it with its permits of `body_memory`.
-    async fn body(
-        &self,
-        path: &str,
-        body: Body,
-    ) -> Result<(Bytes, Option<OwnedSemaphorePermit>), HttpError> {
-        if body.is_end_stream() {
-            return Ok((Bytes::new(), None));
-        }
-        let limits = &self.app.limits;
-        let allowed = match path {
-            // At most half of the memory, so that other requests are still possible.
-            "/v1/operator/snapshot" => BodyLimits {
-                memory: limits.bodies_max / 2,
-                ..SNAPSHOT_LIMITS
-            },
-            _ => BodyLimits {
-                size: limits.body_max,
-                timeout: limits.body_timeout,
-                memory: limits.bodies_max,
-                setting: " (limits.http_max_body_mb)",
-            },
-        };
-        let size = body.size_hint().exact().unwrap_or(allowed.size.into());
-        let size = u32::try_from(size)
-            .ok()
-            .filter(|size| *size <= allowed.size);
-        let size = size.ok_or_else(|| allowed.too_large())?;
-        let clock = &*self.app.env.clock;
-        let memory = size.max(BODY_MEMORY_MIN).min(allowed.memory);
-        let memory = self.body_memory.clone().acquire_many_owned(memory);
-        let memory = timeout(clock, limits.queue_timeout, memory).await;
-        let memory = memory.map_err(|_| {
-            let text = "too many requests at once: try again (limits.http_max_bodies_mb)";
-            HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text)
-        })?;
-        let body = timeout(clock, allowed.timeout, allowed.read(body)).await;
-        let body = body.map_err(|_| {
-            let text = "the request's body took too long (limits.http_body_timeout)";
-            HttpError::new(StatusCode::REQUEST_TIMEOUT, text)
-        })?;
-        Ok((body?, memory.ok()))
-    }
 }
 
-/// Limits for one request body.
-struct BodyLimits {
-    /// In bytes.
-    size: u32,
-    timeout: Duration,
-    /// The maximum number of bytes that it counts in `body_memory`.
-    memory: u32,
-    /// The setting that limits the size, for the error text.
-    setting: &'static str,
-}
-
-/// The size limit is the one for saving, so that every saved snapshot can be restored.
-const SNAPSHOT_LIMITS: BodyLimits = BodyLimits {
-    size: RESPONSE_MAX as u32,
-    timeout: Duration::from_secs(600),
-    memory: u32::MAX,
-    setting: "",
-};
-
-impl BodyLimits {
-    async fn read(&self, body: Body) -> Result<Bytes, HttpError> {
-        let read = axum::body::to_bytes(body, self.size as usize).await;
-        read.map_err(|error| {
-            let mut cause: Option<&dyn std::error::Error> = Some(&error);
-            while let Some(inner) = cause {
-                if inner.is::<http_body_util::LengthLimitError>() {
-                    return self.too_large();
-                }
-                cause = inner.source();
-            }
-            HttpError::bad_request(format!("could not read the request body: {error}"))
-        })
+fn check_header_size(request: &Parts) -> Result<(), HttpError> {
+    let target = request.uri.path_and_query();
+    let line = |(name, value): (&HeaderName, &HeaderValue)| name.as_str().len() + value.len() + 4;
+    let lines: usize = request.headers.iter().map(line).sum();
+    if target.map_or(0, |target| target.as_str().len()) + lines > HEADER_MAX {
+        let text = format!(
+            "the request's header is larger than {} KiB",
+            HEADER_MAX >> 10
+        );
+        return Err(HttpError::new(
+            StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+            text,
+        ));
     }
-
-    fn too_large(&self) -> HttpError {
-        let (mib, setting) = (self.size >> 20, self.setting);
-        HttpError::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            format!("the request body is larger than {mib} MiB{setting}"),
-        )
-    }
+    Ok(())
 }
 
 /// Adds `Connection: close`.

@@ -23,6 +23,8 @@ use tumen_rpc::{AgentApi, Api, Nodes};
 mod attempts;
 mod audit;
 mod blocking;
+mod body;
+mod body_budget;
 mod client_address;
 mod connection;
 mod context;

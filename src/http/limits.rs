@@ -17,8 +17,8 @@ pub struct Limits {
     pub send_timeout: Duration,
     /// The maximum size of a request body, in bytes.
     pub body_max: u32,
-    /// The maximum total size of the bodies of all requests in progress, in bytes. Further requests
-    /// wait before their body is read. Also limits the responses that are not sent yet.
+    /// The maximum total size of the bodies of all requests in progress, in bytes. Further bodies
+    /// wait. Also limits the responses that are not sent yet.
     pub bodies_max: u32,
     /// How long requests wait for memory.
     pub queue_timeout: Duration,

@@ -20,6 +20,9 @@ use super::exchange::{ExchangeState, Phase};
 /// clients, because a request is lost if the server closes the connection while it is sent.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// How much of a response a client must read within each [`Limits::send_timeout`].
+const PROGRESS_MIN: usize = 64 << 10;
+
 /// The socket that hyper reads from and writes to.
 pub(super) struct ClientSocket {
     /// Shared, so that the connection can still be used after hyper has failed.
@@ -32,8 +35,8 @@ pub(super) struct ClientSocket {
     /// A timer with its end, which may be before the deadline. It is kept for the next request, since
     /// starting one for each would cost more than all else here.
     pub(super) read_timer: Option<(Instant, BoxFuture<'static, ()>)>,
-    /// Runs while a write is pending.
-    pub(super) write_timer: Option<BoxFuture<'static, ()>>,
+    /// Runs from a write that is pending, with the bytes that were written since.
+    pub(super) write_timer: Option<(BoxFuture<'static, ()>, usize)>,
 }
 
 impl ClientSocket {
@@ -75,21 +78,27 @@ impl ClientSocket {
         }
     }
 
-    /// Returns the result of a write, or an error if it has been pending for too long.
-    fn poll_write_timeout<T>(
+    /// Returns the result of a write, or an error if the client has read too little for too long.
+    fn poll_write_timeout(
         &mut self,
         cx: &mut Context<'_>,
-        written: Poll<io::Result<T>>,
-    ) -> Poll<io::Result<T>> {
+        written: Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        if let (Poll::Ready(Ok(bytes)), Some((_, progress))) = (&written, &mut self.write_timer) {
+            *progress += bytes;
+            self.write_timer
+                .take_if(|(_, progress)| *progress >= PROGRESS_MIN);
+        }
         if written.is_ready() {
-            self.write_timer = None;
             return written;
         }
         if matches!(self.state.phase(), Phase::Streaming | Phase::Upgraded) {
             return Poll::Pending;
         }
         let (clock, limit) = (&self.clock, self.limits.send_timeout);
-        let timer = self.write_timer.get_or_insert_with(|| clock.sleep(limit));
+        let (timer, _) = self
+            .write_timer
+            .get_or_insert_with(|| (clock.sleep(limit), 0));
         ready!(timer.as_mut().poll(cx));
         let text = "the client has stopped reading its response";
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)))
@@ -140,6 +149,7 @@ impl AsyncWrite for ClientSocket {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.write_timer = None; // hyper has written all that it has
         // hyper flushes after a response and may not read again until the client sends
         // something: the idle timer must start here.
         if let Poll::Ready(error) = self.poll_read_timeout(cx) {
@@ -150,5 +160,46 @@ impl AsyncWrite for ClientSocket {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut *self.conn.lock()).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+    use tumen_env::Env;
+
+    /// Sends 1 MiB to a client that reads `rate` bytes a second.
+    async fn send(rate: usize) -> io::Result<()> {
+        let clock = Env::sim(1).clock;
+        let (near, mut far) = tokio::io::duplex(rate);
+        let mut socket = ClientSocket {
+            conn: Arc::new(Mutex::new(Box::new(near))),
+            state: Arc::new(ExchangeState::new()),
+            clock: clock.clone(),
+            limits: Limits::default(),
+            read_deadline: None,
+            read_timer: None,
+            write_timer: None,
+        };
+        socket.state.begin();
+        let reading = async {
+            while far.read(&mut vec![0; rate]).await.is_ok() {
+                clock.sleep(Duration::from_secs(1)).await;
+            }
+        };
+        let response = vec![0; 1 << 20];
+        tokio::select! {
+            biased;
+            sent = socket.write_all(&response) => sent,
+            () = reading => panic!("the connection broke"),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_may_read_slowly_but_may_not_trickle() {
+        send(4 << 10).await.unwrap();
+        assert_eq!(send(100).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 }

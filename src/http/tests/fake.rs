@@ -72,6 +72,8 @@ pub struct State {
     pub why: Option<Why>,
     /// Whether the clients never respond to requests.
     pub clients_hang: bool,
+    /// The only valid token; `None`: access is not controlled.
+    pub token: Option<Secret>,
 }
 
 pub struct Fake {
@@ -494,6 +496,10 @@ impl Api for Fake {
             if self.state.lock().no_leader && !query.stale {
                 return Err(ApiError::NoLeader);
             }
+            let token = self.state.lock().token;
+            if token.is_some_and(|token| query.caller != Caller::Token(token)) {
+                return Err(ApiError::Denied);
+            }
             let mut index = self.index.subscribe();
             if query.min_index > 0 {
                 self.state.lock().blocking_reads.push(query.read.clone());
@@ -640,7 +646,7 @@ impl AgentApi for Fake {
             https: false,
             rpc_tls: false,
             authority: None,
-            acl_enabled: false,
+            acl_enabled: self.state.lock().token.is_some(),
             vault_enabled: false,
             debug_enabled: false,
         })

@@ -8,6 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::Limits;
 use tumen_env as env;
 use tumen_env::Conn;
+use tumen_model::Secret;
 
 use super::fake::{Server, cluster, job};
 
@@ -76,6 +77,24 @@ async fn a_header_above_the_limit_is_rejected() {
 }
 
 #[tokio::test]
+async fn a_header_has_at_most_100_lines_and_64_kib() {
+    let server = Server::start(cluster()).await;
+    let (fits, too_long) = ("x".repeat(63 << 10), "x".repeat(64 << 10));
+    // With `Host` and `Connection`.
+    for (lines, value, status) in [
+        (98, "x", 200),
+        (99, "x", 431),
+        (1, &fits, 200),
+        (1, &too_long, 431),
+    ] {
+        let response = server
+            .send("GET", "/v1/regions", &vec![("X", value); lines], "")
+            .await;
+        assert_eq!(response.status, status, "{lines} of {}", value.len());
+    }
+}
+
+#[tokio::test]
 async fn a_slow_body_times_out() {
     let limits = Limits {
         body_timeout: SHORT,
@@ -134,26 +153,101 @@ async fn a_client_that_does_not_read_is_disconnected() {
     drop(greedy);
 }
 
-#[tokio::test]
-async fn bodies_wait_for_memory_and_time_out_with_503() {
-    let limits = Limits {
+const VALIDATE: &str = "/v1/validate/job";
+
+/// Limits that a few bodies reach.
+fn little_memory() -> Limits {
+    Limits {
         body_max: 1 << 20,
         bodies_max: 1 << 20,
         queue_timeout: SHORT,
+        body_timeout: 2 * TIMEOUT,
         ..Limits::default()
+    }
+}
+
+/// A body that needs more than the share of an address in [`little_memory`].
+fn large_body() -> String {
+    " ".repeat(300 << 10)
+}
+
+/// Announces a body of 1 MiB, and sends `sent` of it once the server reads.
+async fn unfinished(server: &Server, path: &str, header: &str, sent: &str) -> Conn {
+    let head = format!(
+        "PUT {path} HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n{header}\
+         Content-Length: 1048576\r\n\r\n"
+    );
+    let mut conn = connect(server, &head).await;
+    read_until(server, &mut conn, "HTTP/1.1 100 Continue").await;
+    conn.write_all(sent.as_bytes()).await.unwrap();
+    conn
+}
+
+/// Holds all the memory that callers with these headers have at this address.
+async fn use_up_memory(server: &Server, headers: &[(&str, &str)]) -> Conn {
+    let lines = headers
+        .iter()
+        .map(|(name, value)| format!("{name}: {value}\r\n"));
+    let holder = unfinished(server, VALIDATE, &lines.collect::<String>(), &large_body()).await;
+    let refused = async {
+        loop {
+            let response = server.send("PUT", VALIDATE, headers, &large_body()).await;
+            if response.status == 503 {
+                return response;
+            }
+        }
     };
-    let server = Server::with_limits(cluster(), limits).await;
-    let large = "PUT /v1/validate/job HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n\
-                 Content-Length: 1048576\r\n\r\n";
-    let mut holder = connect(&server, large).await;
-    read_until(&server, &mut holder, "HTTP/1.1 100 Continue").await;
-    let refused = server.put("/v1/validate/job", "{}").await;
-    assert_eq!(refused.status, 503, "{}", refused.text());
+    let refused = env::timeout(&*server.env.clock, TIMEOUT, refused).await;
+    let refused = refused.expect("the memory is not limited");
     assert_eq!(refused.header("Retry-After"), Some("1"));
     assert!(refused.text().contains("limits.http_max_bodies_mb"));
+    holder
+}
+
+#[tokio::test]
+async fn bodies_wait_for_memory_and_time_out_with_503() {
+    let server = Server::with_limits(cluster(), little_memory()).await;
+    let holder = use_up_memory(&server, &[]).await;
+    assert_eq!(server.put(VALIDATE, "{}").await.status, 400);
     assert_eq!(server.get("/v1/regions").await.status, 200);
     drop(holder);
-    while server.put("/v1/validate/job", "{}").await.status == 503 {}
+    while server.put(VALIDATE, &large_body()).await.status == 503 {}
+}
+
+#[tokio::test]
+async fn announced_bodies_hold_no_memory() {
+    let server = Server::with_limits(cluster(), little_memory()).await;
+    let mut held = Vec::new();
+    for path in [VALIDATE, "/v1/operator/snapshot"].repeat(8) {
+        held.push(unfinished(&server, path, "", "").await);
+    }
+    let response = server.put(VALIDATE, &large_body()).await;
+    assert_eq!(response.text(), "Request body is empty");
+}
+
+#[tokio::test]
+async fn strangers_hold_none_of_the_memory_of_known_callers() {
+    let [valid, unknown] = [1, 2].map(|n| uuid::Uuid::from_u128(n).to_string());
+    for stranger in [&[][..], &[("X-Nomad-Token", unknown.as_str())]] {
+        let mut state = cluster();
+        state.token = Some(Secret(valid.parse().unwrap()));
+        let server = Server::with_limits(state, little_memory()).await;
+        let _holder = use_up_memory(&server, stranger).await;
+        let known = [("X-Nomad-Token", valid.as_str())];
+        let response = server.send("PUT", VALIDATE, &known, &large_body()).await;
+        assert_eq!(response.text(), "Request body is empty");
+    }
+}
+
+#[tokio::test]
+async fn a_large_snapshot_is_refused_unread_without_the_right() {
+    let mut state = cluster();
+    state.token = Some(Secret(uuid::Uuid::from_u128(1)));
+    let server = Server::start(state).await;
+    let head = "PUT /v1/operator/snapshot HTTP/1.1\r\nHost: localhost\r\n\
+                Content-Length: 200000000\r\n\r\n";
+    let response = read_to_end(&server, &mut connect(&server, head).await).await;
+    assert!(response.starts_with("HTTP/1.1 403 "), "{response}");
 }
 
 /// Responses that clients do not read stay in memory, which is limited.
