@@ -1,6 +1,12 @@
 //! The TCP side of the serf port: connections to other members, and those that they open.
 
-use std::{io::ErrorKind, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io::ErrorKind,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -12,7 +18,13 @@ use tumen_env::{Conn, Env, Listener, TaskSet, timeout};
 use tumen_model::MemberRecord;
 
 /// The maximum number of open inbound connections; further ones wait to be accepted.
-const INBOUND_MAX: usize = 32;
+const INBOUND_MAX: usize = 1024;
+/// The same for one address, which hundreds of agents may share; further ones are closed.
+const INBOUND_PER_ADDRESS: usize = 256;
+
+/// How many connections are served at once, in all and for one address. The others wait, unread.
+const EXCHANGES_MAX: usize = 32;
+const EXCHANGES_PER_ADDRESS: usize = 4;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -97,6 +109,7 @@ pub(super) struct Server {
     handle: Handle,
     tasks: TaskSet,
     slots: Arc<Semaphore>,
+    exchanges: Arc<Semaphore>,
 }
 
 impl Server {
@@ -106,10 +119,13 @@ impl Server {
             handle,
             tasks,
             slots: Arc::new(Semaphore::new(INBOUND_MAX)),
+            exchanges: Arc::new(Semaphore::new(EXCHANGES_MAX)),
         }
     }
 
     pub(super) async fn run(self, listener: Box<dyn Listener>) {
+        // The exchanges of each address. Each of its connections has a reference.
+        let mut addresses: BTreeMap<IpAddr, Arc<Semaphore>> = BTreeMap::new();
         loop {
             let next = async {
                 let slot = self.slots.clone().acquire_owned().await;
@@ -122,7 +138,18 @@ impl Server {
             };
             let Ok(slot) = slot else { return }; // the semaphore is never closed
             match accepted {
-                Ok((conn, from)) => self.serve(conn, from, slot),
+                Ok((conn, from)) => {
+                    addresses.retain(|_, own| Arc::strong_count(own) > 1);
+                    let new = || Arc::new(Semaphore::new(EXCHANGES_PER_ADDRESS));
+                    let own = addresses.entry(from.ip()).or_insert_with(new);
+                    if Arc::strong_count(own) <= INBOUND_PER_ADDRESS {
+                        self.serve(conn, from, slot, own.clone());
+                    } else {
+                        tracing::debug!(target: "gossip", %from, "too many connections from one address");
+                        let outcome = [("outcome", "crowd")];
+                        self.env.metrics.incr("tumen.gossip.exchanges", &outcome);
+                    }
+                }
                 Err(error) => {
                     tracing::warn!(target: "gossip", %error, "could not accept a connection");
                     self.env.clock.sleep(Duration::from_millis(100)).await;
@@ -131,13 +158,27 @@ impl Server {
         }
     }
 
-    fn serve(&self, mut conn: Conn, from: SocketAddr, slot: OwnedSemaphorePermit) {
+    fn serve(
+        &self,
+        mut conn: Conn,
+        from: SocketAddr,
+        slot: OwnedSemaphorePermit,
+        own: Arc<Semaphore>,
+    ) {
         let Self {
-            env, handle, tasks, ..
+            env,
+            handle,
+            tasks,
+            exchanges,
+            ..
         } = self.clone();
         let token = tasks.token().clone();
         let serving = async move {
-            let serve = push_pull::serve(&handle, &mut conn);
+            let serve = async {
+                // The semaphores are never closed.
+                let _turns = (own.acquire().await, exchanges.acquire().await);
+                push_pull::serve(&handle, &mut conn).await
+            };
             let result = tokio::select! {
                 biased;
                 () = token.cancelled() => Err(PushPullError::Stopped),

@@ -217,6 +217,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         decode(&mut self.buffer, self.max)
     }
 
+    /// How many bytes of the next frames were read.
+    pub(crate) fn buffered(&self) -> usize {
+        self.buffer.len()
+    }
+
     /// Reads some bytes; `false` if the connection was closed between two frames. Cancel-safe.
     pub async fn read_some(&mut self) -> Result<bool, FrameError> {
         self.buffer.reserve(4 << 10);

@@ -150,6 +150,56 @@ async fn garbage_is_dropped_and_counted() {
     assert_eq!(exchanges("not_ours") + exchanges("malformed"), 3.0);
 }
 
+/// Gives its first connections another address: in the simulated network, all have the same.
+struct FirstFromElsewhere(Box<dyn Listener>, parking_lot::Mutex<std::ops::Range<u16>>);
+
+impl Listener for FirstFromElsewhere {
+    fn accept(&self) -> futures_util::future::BoxFuture<'_, io::Result<(Conn, SocketAddr)>> {
+        Box::pin(async {
+            let (conn, from) = self.0.accept().await?;
+            let port = self.1.lock().next();
+            Ok((conn, port.map_or(from, |port| ([10, 0, 8, 8], port).into())))
+        })
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_connections_of_one_address_keep_nobody_from_joining() {
+    let world = SimWorld::new(14);
+    let own = record(1, 0);
+    let (name, id, addr) = (own.name.clone(), own.id, own.serf_addr);
+    let mut bound = bind(world.env("m1"), addr).await.unwrap();
+    bound.listener = Box::new(FirstFromElsewhere(bound.listener, (0..300).into()));
+    let keys = Keyring::new(Vec::new(), bound.env.entropy.clone());
+    let (gossip, task) = bound.start(own, keys, CancellationToken::new()).unwrap();
+    let one = Node {
+        name,
+        id,
+        addr,
+        gossip,
+        task,
+    };
+    let two = node(&world, 2).await;
+    let stranger = world.env("stranger");
+    let mut silent = Vec::new();
+    for _ in 0..300 {
+        let connected = stranger.net.connect(one.addr, Duration::from_secs(1)).await;
+        silent.push(connected.unwrap());
+    }
+    let joined = two.gossip.join_one(one.addr);
+    let joined = timeout(&*stranger.clock, Duration::from_secs(1), joined).await;
+    joined.expect("it waits for the stranger").unwrap();
+    assert_eq!(counted(&one, "tumen.gossip.exchanges", "crowd"), 44.0);
+    for mut conn in silent {
+        let closed = timeout(&*stranger.clock, Duration::from_secs(11), conn.read_u8()).await;
+        closed.expect("it stays open").unwrap_err();
+    }
+}
+
 /// The list of members is fifty times as large as the request for it, whose source address may be
 /// forged.
 #[tokio::test(start_paused = true)]
