@@ -162,6 +162,8 @@ wire! {
     pub struct JobPlanRequest {
         pub diff: bool,
         pub job: Option<JobDraft>,
+        #[serde(skip_serializing_if = "String::is_empty")]
+        pub namespace: String,
         pub policy_override: bool,
     }
 

@@ -104,6 +104,23 @@ impl Ctx {
         }
     }
 
+    /// The namespace of a request whose JSON body may name one, too. The parameter counts first.
+    pub(crate) fn namespace_with_body(&self) -> Namespace {
+        #[derive(Default, serde::Deserialize)]
+        #[serde(default, rename_all = "PascalCase")]
+        struct Named {
+            namespace: String,
+        }
+        if !self.params.text("namespace").is_empty() || !self.is_put() {
+            return self.namespace();
+        }
+        // The route reports a body that it cannot decode.
+        match json::read::<Named>(&self.body) {
+            Ok(named) if !named.namespace.is_empty() => named.namespace.into(),
+            _ => self.namespace(),
+        }
+    }
+
     /// The namespace of a list request; `None` for all namespaces.
     pub(crate) fn namespaces(&self) -> Option<Namespace> {
         let namespace = self.namespace();

@@ -65,7 +65,12 @@ pub(super) async fn jobs(ctx: &Ctx, tail: Option<&str>) -> Result<Response, Http
 /// `/v1/job/<id>` and below.
 pub(super) async fn job(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
     let (id, suffix) = split(tail);
-    let key = JobKey::new(ctx.namespace(), id_of(id));
+    let namespace = match suffix {
+        // The body is the task's, or has a job, which may name the namespace.
+        None | Some("dispatch/payload" | "plan") => ctx.namespace(),
+        Some(_) => ctx.namespace_with_body(),
+    };
+    let key = JobKey::new(namespace, id_of(id));
     match suffix {
         None => one(ctx, key).await,
         Some("plan") => Box::pin(job_write::plan(ctx, key)).await,

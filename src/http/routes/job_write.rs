@@ -172,7 +172,7 @@ pub(super) async fn plan(ctx: &Ctx, key: JobKey) -> Result<Response, HttpError> 
     if let Some(region) = other_region(ctx, &draft, "") {
         return regions::forward(ctx, region).await;
     }
-    let draft = with_namespace_and_region(ctx, draft, "");
+    let draft = with_namespace_and_region(ctx, draft, &request.namespace);
     let (mut job, warnings) = jobspec::canonical(ctx, &draft)?;
     let mut default_pool = has_no_pool(&draft);
     let block = job

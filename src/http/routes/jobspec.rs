@@ -91,8 +91,11 @@ fn defaults(ctx: &Ctx) -> CanonicalDefaults {
 /// `PUT /v1/validate/job`
 pub(super) async fn validate(ctx: &Ctx) -> Result<Response, HttpError> {
     ctx.require_put()?;
-    ctx.require(Access::Namespace(ctx.namespace(), Capability::ReadJob))
-        .await?;
+    ctx.require(Access::Namespace(
+        ctx.namespace_with_body(),
+        Capability::ReadJob,
+    ))
+    .await?;
     let request: JobValidateRequest = ctx.decode()?;
     let draft = request
         .job

@@ -11,7 +11,7 @@ use crate::respond::Meta;
 use tumen_dto::misc::{
     FuzzyMatch, FuzzySearchRequest, FuzzySearchResponse, SearchRequest, SearchResponse,
 };
-use tumen_model::{ConfigValue, Job};
+use tumen_model::{ConfigValue, Job, Namespace};
 use tumen_rpc::{TypedRead, read};
 
 use super::{node, scaling, volume};
@@ -178,7 +178,7 @@ impl Matches {
 
     /// Reads the objects of a context that have names. `None`: there are none.
     async fn read(&mut self, ctx: &Ctx, context: &str) -> Result<Option<Meta>, HttpError> {
-        let namespace = ctx.namespaces();
+        let namespace = namespaces(ctx);
         let mut meta = None;
         match context {
             "allocs" => {
@@ -282,7 +282,7 @@ async fn ids(ctx: &Ctx, context: &str) -> Result<(Vec<String>, Option<Meta>), Ht
         let (volumes, meta) = volume::read(ctx).await?;
         return Ok((texts(volumes.iter().map(|v| &v.id)), Some(meta)));
     }
-    let namespace = ctx.namespaces();
+    let namespace = namespaces(ctx);
     let mut meta = None;
     let ids = match context {
         "allocs" => {
@@ -325,4 +325,9 @@ async fn ids(ctx: &Ctx, context: &str) -> Result<(Vec<String>, Option<Meta>), Ht
 
 fn texts(ids: impl Iterator<Item = impl ToString>) -> Vec<String> {
     ids.map(|id| id.to_string()).collect()
+}
+
+/// The namespace to search; `None`: all.
+fn namespaces(ctx: &Ctx) -> Option<Namespace> {
+    Some(ctx.namespace_with_body()).filter(|name| name.as_str() != "*")
 }

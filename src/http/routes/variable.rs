@@ -13,6 +13,7 @@ use crate::page::{Key, Listing};
 use crate::respond::{self, Meta};
 use tumen_dto::convert;
 use tumen_dto::variable::{Variable, VariableLock};
+use tumen_model::Namespace;
 use tumen_model::operation::{VariableWrite, WriteVariable};
 use tumen_model::variable::{Items, LOCK_DELAY, LOCK_TTL};
 use tumen_rpc::{CallResponse, Op, read};
@@ -45,7 +46,7 @@ pub(super) async fn variable(ctx: &Ctx, tail: &str) -> Result<Response, HttpErro
     match ctx.method {
         Method::GET => read(ctx, path).await,
         Method::PUT | Method::POST => put(ctx, path).await,
-        Method::DELETE => write(ctx, path, cas(ctx)?, VariableWrite::Delete).await,
+        Method::DELETE => write(ctx, ctx.namespace(), path, cas(ctx)?, VariableWrite::Delete).await,
         _ => Err(HttpError::bad_request("Invalid method")),
     }
 }
@@ -108,7 +109,11 @@ async fn put(ctx: &Ctx, path: String) -> Result<Response, HttpError> {
             }
         }
     };
-    write(ctx, path, cas, change).await
+    let namespace = match given.namespace.as_str() {
+        "" => ctx.namespace(),
+        named => named.into(),
+    };
+    write(ctx, namespace, path, cas, change).await
 }
 
 fn items(given: Option<BTreeMap<String, String>>) -> Option<Items> {
@@ -126,13 +131,14 @@ fn lock_id(lock: &VariableLock) -> Result<Option<Uuid>, HttpError> {
 
 async fn write(
     ctx: &Ctx,
+    namespace: Namespace,
     path: String,
     cas: Option<u64>,
     change: VariableWrite,
 ) -> Result<Response, HttpError> {
     let renews = matches!(change, VariableWrite::RenewLock(_));
     let op = WriteVariable {
-        namespace: ctx.namespace(),
+        namespace,
         path,
         cas,
         change,

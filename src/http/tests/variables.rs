@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::fake::{Server, State};
 use super::wire::{assert_matches, captured};
+use tumen_rpc::Op;
 
 const FILE: &str = "namespaces-vars-services";
 
@@ -51,4 +52,39 @@ async fn variables_match_the_captures() {
         (empty.status, empty.text()),
         (400, "variable missing required Items object")
     );
+}
+
+#[tokio::test]
+async fn the_namespace_in_a_body_counts() {
+    let server = Server::start(State::default()).await;
+    let named = r#"{"Namespace": "body", "Items": {"a": "b"}, "JobID": "web",
+        "Job": {"ID": "web", "TaskGroups": [{"Name": "g", "Tasks": [{"Name": "t", "Driver": "docker", "Config": {"image": "a"}}]}]}}"#;
+    for (path, body, expected) in [
+        ("/v1/var/a", named, "body"),
+        ("/v1/var/a?namespace=query", named, "body"),
+        (
+            "/v1/var/a?namespace=query",
+            r#"{"Items": {"a": "b"}}"#,
+            "query",
+        ),
+        ("/v1/job/web/revert", named, "body"),
+        ("/v1/job/web/revert?namespace=query", named, "query"),
+        ("/v1/job/web/stable", named, "body"),
+        ("/v1/job/web/evaluate", named, "body"),
+        ("/v1/job/web/plan", named, "body"),
+        ("/v1/job/web/dispatch", named, "body"),
+        ("/v1/job/web/dispatch/payload", named, "default"),
+    ] {
+        let response = server.send("PUT", path, &[], body).await;
+        let namespace = match server.fake.state.lock().calls.pop() {
+            Some(Op::WriteVariable(op)) => op.namespace,
+            Some(Op::RevertJob(op)) => op.key.namespace,
+            Some(Op::SetJobStability(op)) => op.key.namespace,
+            Some(Op::EvaluateJob(op)) => op.key.namespace,
+            Some(Op::PlanJob(op)) => op.job.namespace,
+            Some(Op::DispatchJob(op)) => op.key.namespace,
+            other => panic!("{path}: {other:?}, {}", response.text()),
+        };
+        assert_eq!(namespace.as_str(), expected, "{path}");
+    }
 }

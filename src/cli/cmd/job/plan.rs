@@ -77,6 +77,7 @@ fn dry_run(ctx: &mut Ctx, args: &PlanArgs, client: &Client, file: &JobFile) -> C
         job: Some(file.draft.clone()),
         diff: args.diff.unwrap_or(true),
         policy_override: args.policy_override,
+        ..JobPlanRequest::default()
     };
     let response = client
         .put_json(format!("/v1/job/{}/plan", escape(file.id())), &request)

@@ -72,6 +72,10 @@ pub fn put(ctx: &mut Ctx, args: &PutArgs) -> CommandResult {
         ctx.err
             .println(format!("Writing {count} items to variable \"{path}\""));
     }
+    // The namespace in the body counts.
+    if let Some(namespace) = &client.config.namespace {
+        variable.namespace.clone_from(namespace);
+    }
     let mut call = client.put_json(api_path(&path), &variable);
     if client.config.namespace.is_none() {
         call = call.namespace(&variable.namespace);
