@@ -56,6 +56,9 @@ wire! {
         pub create_index: u64,
         pub description: String,
         pub hash: Option<String>,
+        /// Nomad does not have it.
+        #[serde(with = "nullable", skip_serializing_if = "Vec::is_empty")]
+        pub ingress_hosts: Vec<String>,
         #[serde(with = "nullable")]
         pub meta: BTreeMap<String, String>,
         pub modify_index: u64,

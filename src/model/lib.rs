@@ -8,6 +8,7 @@ pub mod cluster;
 pub mod event;
 pub mod failpoints;
 pub mod ids;
+pub mod ingress_hosts;
 pub mod job;
 pub mod level;
 pub mod namespace;

@@ -11,6 +11,7 @@ use super::quota::Quota;
 use crate::acl::claims::{self, ExtraClaims};
 use crate::acl::identity::Identity;
 use crate::cluster::pool;
+use crate::ingress_hosts;
 use crate::level::Since;
 use crate::text::glob::glob;
 
@@ -106,6 +107,11 @@ impl NamespaceSpec {
                 .iter()
                 .filter_map(|claims| claims::mistake(claims, false)),
         );
+        let hosts = self.ingress_hosts.iter();
+        let invalid = hosts.filter(|host| !ingress_hosts::is_pattern(host));
+        found.extend(invalid.map(|host| {
+            format!("invalid ingress host {host:?}: expected a name such as shop.example.com or *.example.com")
+        }));
         if let Some(pools) = &self.node_pools {
             if pools.allowed.is_some() && !pools.denied.is_empty() {
                 let text = "node_pool_config can have allowed or denied node pools, but not both";

@@ -6,6 +6,7 @@
 use crate::access::Rights;
 use tumen_admission::validate::validate;
 use tumen_model::acl::access::VolumeCapability;
+use tumen_model::ingress_hosts::HostOwners;
 use tumen_model::job::JobSpec;
 use tumen_model::operation::RegisterJob;
 use tumen_model::{Access, ClusterView, Job, JobKey, Timestamp};
@@ -112,7 +113,8 @@ pub(crate) fn admit(
             group.count = known.group(&group.name).map_or(group.count, |g| g.count);
         }
     }
-    let warnings = problems.warnings;
+    let mut warnings = problems.warnings;
+    warnings.extend(HostOwners::new(&view.namespaces()).warnings(&spec));
     Ok(Admitted { spec, warnings })
 }
 

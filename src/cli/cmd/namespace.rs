@@ -174,7 +174,7 @@ fn block(value: &Value) -> Result<String, serde_json::Error> {
         [] => unset.to_owned(),
         list => list.join(","),
     };
-    let head = Pairs::new()
+    let mut head = Pairs::new()
         .with("Name", &namespace.name)
         .with("Description", &namespace.description)
         .with("Quota", &namespace.quota)
@@ -194,6 +194,9 @@ fn block(value: &Value) -> Result<String, serde_json::Error> {
             "Disabled Network Modes",
             names(&permitted.disabled_network_modes, ""),
         );
+    if !namespace.ingress_hosts.is_empty() {
+        head.add("Ingress Hosts", namespace.ingress_hosts.join(","));
+    }
     let mut text = head.render();
     if !namespace.meta.is_empty() {
         let mut meta = Pairs::new();

@@ -30,6 +30,7 @@ fn to_dto(spec: NamespaceSpec) -> Namespace {
     let shown = Namespace {
         capabilities,
         description: spec.description,
+        ingress_hosts: spec.ingress_hosts,
         meta: spec.meta,
         name: spec.name.to_string(),
         node_pool_configuration: pools,
@@ -73,6 +74,7 @@ fn from_dto(wanted: Namespace) -> Result<NamespaceSpec, HttpError> {
         }),
         required_claims: wanted.required_extra_claims,
         optional_claims: wanted.optional_extra_claims,
+        ingress_hosts: wanted.ingress_hosts,
         ..NamespaceSpec::default()
     })
 }

@@ -19,7 +19,9 @@ pub(super) fn reads(view: &Snapshot, node: NodeId, read: &Read) -> bool {
             view.alloc(*id).is_none_or(|alloc| alloc.node_id == node) || migrates(view, *id, node)
         }
         Read::NodeAllocs(of) => *of == node,
-        Read::Pools | Read::Namespaces | Read::Raft => true,
+        Read::Pools | Read::Raft => true,
+        // Its ingress keeps their hosts for them.
+        Read::Namespaces => true,
         // It answers DNS queries, and forwards requests.
         Read::Service { .. } | Read::Services { .. } => true,
         Read::Variables {

@@ -228,3 +228,64 @@ async fn the_jobs_of_a_namespace_use_only_what_it_allows() {
     assert!(error.contains("but not both"), "{error}");
     cluster.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_host_of_the_ingress_belongs_to_one_namespace() {
+    let cluster = Cluster::boot().await;
+    let raise = tumen_state::Change::RaiseLevel(uuid::Uuid::from_u128(1));
+    let raise = tumen_state::Command {
+        level: tumen_model::Level::NEWEST,
+        ..tumen_state::Command::new(tumen_model::Timestamp(1), raise)
+    };
+    cluster.raft.propose(raise).await.unwrap();
+    let with_host = |name: &str, host: &str| {
+        put(NamespaceSpec {
+            name: name.into(),
+            ingress_hosts: vec![host.to_string()],
+            ..NamespaceSpec::default()
+        })
+    };
+    for _ in 0..2 {
+        cluster
+            .op(with_host("team", "*.team.example"))
+            .await
+            .unwrap();
+    }
+    for host in ["WWW.team.example", "*.team.example", "*.example"] {
+        let text = refused(&cluster, with_host("other", host)).await;
+        assert!(
+            text.contains("overlaps with those of namespace \"team\""),
+            "{text}"
+        );
+    }
+    let text = refused(&cluster, with_host("other", "https://a.example")).await;
+    assert!(text.contains("invalid ingress host"), "{text}");
+    cluster
+        .op(with_host("other", "team.example"))
+        .await
+        .unwrap();
+
+    for (mut job, count) in [(job("web", 1), 1), (in_team("web", 1), 0)] {
+        job.spec.groups[0].services = vec![tumen_model::service::Service {
+            name: "web".to_string(),
+            tags: vec!["urlprefix-www.team.example/".to_string()],
+            task: None,
+            port: String::new(),
+            address_mode: Default::default(),
+            address: String::new(),
+            canary_tags: Vec::new(),
+            meta: Default::default(),
+            canary_meta: Default::default(),
+            checks: Vec::new(),
+            on_update: Default::default(),
+            consul: Default::default(),
+        }];
+        let Ok(CallResponse::Registered { warnings, .. }) = cluster.register(&job).await else {
+            panic!("it is registered");
+        };
+        let about_hosts = warnings
+            .iter()
+            .filter(|text| text.contains("www.team.example"));
+        assert_eq!(about_hosts.count(), count, "{warnings:?}");
+    }
+}

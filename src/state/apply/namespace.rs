@@ -6,6 +6,7 @@ use super::{ApplyResult, Txn};
 use crate::command::{ChangeError, ChangeResult};
 use crate::key::{Key, Table};
 use crate::tables::quota_class;
+use tumen_model::ingress_hosts::HostOwners;
 use tumen_model::job::validation_error::multierror;
 use tumen_model::namespace::{NamespaceSpec, NamespaceWrite};
 use tumen_model::quota::Quota;
@@ -48,6 +49,16 @@ impl Txn<'_> {
         if !quota.is_empty() && self.t.namespaces.quota(quota).is_none() {
             let text = format!("nonexistent quota {quota:?}");
             return Err(ChangeError::Namespace(text));
+        }
+        let others = self.t.namespaces.rows().filter(|one| one.name != spec.name);
+        let owners = HostOwners::new(others);
+        for host in &spec.ingress_hosts {
+            if let Some(owner) = owners.other_owner(&spec.name, host) {
+                let owner = owner.as_str();
+                let text =
+                    format!("ingress host {host:?} overlaps with those of namespace {owner:?}");
+                return Err(ChangeError::Namespace(text));
+            }
         }
         self.store_namespace(spec);
         Ok(())

@@ -100,6 +100,7 @@ struct File {
     quota: String,
     #[serde(deserialize_with = "texts")]
     meta: BTreeMap<String, String>,
+    ingress_hosts: Vec<String>,
     capabilities: Option<Capabilities>,
     node_pool_config: Option<NodePools>,
     #[serde(deserialize_with = "texts")]
@@ -152,6 +153,7 @@ fn from_hcl(text: &str) -> Result<Namespace, String> {
     Ok(Namespace {
         capabilities,
         description: file.description,
+        ingress_hosts: file.ingress_hosts,
         meta: file.meta,
         name: file.name,
         node_pool_configuration: pools,
@@ -170,6 +172,7 @@ mod tests {
     fn a_specification_has_all_settings() {
         let namespace = from_hcl(
             "name = \"team-b\"\ndescription = \"from a file\"\nmeta {\n  owner = \"b\"\n  cost = 7\n}\n\
+             ingress_hosts = [\"*.b.example\"]\n\
              capabilities {\n  enabled_task_drivers = [\"docker\"]\n}\n\
              node_pool_config {\n  default = \"gpu\"\n  denied = [\"edge-*\"]\n}\n\
              optional_extra_claims {\n  id = \"${job.region}:${job.id}\"\n}\n",
@@ -177,6 +180,7 @@ mod tests {
         .unwrap();
         assert_eq!(namespace.name, "team-b");
         assert_eq!(namespace.meta["cost"], "7");
+        assert_eq!(namespace.ingress_hosts, ["*.b.example"]);
         let capabilities = namespace.capabilities.unwrap();
         assert_eq!(capabilities.enabled_task_drivers, ["docker"]);
         let pools = namespace.node_pool_configuration.unwrap();

@@ -83,6 +83,9 @@ async fn only_nodes_with_an_ingress_read_its_keys() {
         cluster.op(op).await.unwrap();
         let found = cluster.read_as(&as_node(&node), read.clone()).await;
         assert_eq!(found.err(), (!may).then_some(ApiError::Denied));
+        // An ingress that is denied them takes its servers for old ones, without reserved hosts.
+        let namespaces = cluster.read_as(&as_node(&node), Read::Namespaces).await;
+        namespaces.unwrap();
     }
     cluster.stop().await;
 }
