@@ -41,6 +41,7 @@ pub(super) async fn start(
 fn read_files(env: &Env, ingress: &IngressConfig) -> Result<Settings, FileError> {
     let mut settings = Settings {
         acme: ingress.acme.clone(),
+        limits: ingress.limits.clone(),
         ..Settings::default()
     };
     if let (Some(acme), Some(file)) = (&mut settings.acme, &ingress.acme_ca_file) {

@@ -167,9 +167,30 @@ pub(super) mod testing {
         /// How often each service was read.
         pub reads: Mutex<BTreeMap<String, usize>>,
         pub unreachable: std::sync::atomic::AtomicBool,
+        namespaces: tokio::sync::watch::Sender<(Index, Option<Namespaces>)>,
     }
 
+    type Namespaces = Result<Vec<tumen_model::namespace::NamespaceSpec>, ApiError>;
+
     impl FakeServers {
+        /// Sets the answer to reads of the namespaces; without one, there are none.
+        pub fn set_namespaces(&self, answer: Namespaces) {
+            self.namespaces
+                .send_modify(|known| *known = (known.0 + 1, Some(answer)));
+        }
+
+        async fn read_namespaces(&self, min_index: Index) -> Result<QueryResponse, ApiError> {
+            let mut namespaces = self.namespaces.subscribe();
+            let changed = namespaces.wait_for(|(index, _)| *index >= min_index);
+            let (index, answer) = changed.await.unwrap().clone();
+            Ok(QueryResponse {
+                index: index + 1,
+                known_leader: true,
+                last_contact: Duration::ZERO,
+                body: Body::Namespaces(answer.transpose()?.unwrap_or_default()),
+            })
+        }
+
         pub fn set(&self, services: Vec<ServiceRegistration>) {
             self.services.send_modify(|known| {
                 *known = (known.0 + 1, services);
@@ -182,6 +203,7 @@ pub(super) mod testing {
             let wanted = match query.read {
                 Read::Service { namespace, name } => Some((namespace, name)),
                 Read::Services { namespace: None } => None,
+                Read::Namespaces => return self.read_namespaces(query.min_index).boxed(),
                 other => panic!("unexpected read: {other:?}"),
             };
             if let Some((_, name)) = &wanted {

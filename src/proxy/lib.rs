@@ -18,6 +18,7 @@ pub mod catalog;
 mod connector;
 pub mod dns;
 mod forward;
+mod gate;
 mod http_server;
 pub mod ingress;
 pub mod instances;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::values::ConfigReader;
 use tumen_model::traffic::EntryPoint;
-use tumen_proxy::ingress::{AcmeConfig, Challenge, DnsWebhook};
+use tumen_proxy::ingress::{AcmeConfig, Challenge, ConnLimits, DnsWebhook};
 use tumen_proxy::routes::tcp::entry_point;
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
@@ -25,6 +25,7 @@ pub struct IngressConfig {
     /// With the authorities of instances that speak HTTPS.
     pub backend_ca_file: Option<PathBuf>,
     pub backend_tls_skip_verify: bool,
+    pub limits: ConnLimits,
 }
 
 impl ConfigReader<'_> {
@@ -47,6 +48,21 @@ impl ConfigReader<'_> {
             acme_ca_file: self.text("client.ingress.acme.ca_file").map(Into::into),
             backend_ca_file: self.text("client.ingress.backend_ca_file").map(Into::into),
             backend_tls_skip_verify: self.bool("client.ingress.backend_tls_skip_verify", false),
+            limits: self.ingress_limits(),
+        }
+    }
+
+    fn ingress_limits(&mut self) -> ConnLimits {
+        let key = "client.ingress.max_conns";
+        let all = self.int(key, ConnLimits::default().all);
+        if all == 0 {
+            self.reject_value(key, "a number above 0");
+        }
+        let key = "client.ingress.max_conns_per_client";
+        ConnLimits {
+            all,
+            per_address: self.is_set(key).then(|| self.int(key, 0)),
+            trusted_proxies: self.ip_ranges("client.ingress.trusted_proxies"),
         }
     }
 

@@ -181,7 +181,7 @@ impl ConfigReader<'_> {
     }
 
     /// A list of IP addresses and ranges.
-    fn ip_ranges(&mut self, key: &str) -> Vec<IpRange> {
+    pub(super) fn ip_ranges(&mut self, key: &str) -> Vec<IpRange> {
         let parsed: Result<_, String> = self.list(key).iter().map(|text| text.parse()).collect();
         parsed.unwrap_or_else(|error| {
             self.reject(key, &format!(": {error}"));

@@ -24,6 +24,7 @@ use self::forward::Transport;
 use self::name::Subject;
 use self::response::Missing;
 use super::catalog::Catalog;
+use super::gate::{ConnLimits, Gate};
 use super::instances::{self, Filter, Origin};
 use tumen_env::{Conn, Datagram, Env, Listener, TaskSet, timeout};
 use tumen_model::job::connect::{MeshService, PROXY_SUFFIX, proxy_service};
@@ -37,8 +38,8 @@ const REQUESTS_MAX: usize = 1000;
 /// The size of the largest request by UDP.
 const REQUEST_MAX: usize = 4096;
 /// How many TCP connections one socket has at once.
-const CONNS_MAX: usize = 100;
-/// How long a TCP connection may be silent.
+const CONNS_MAX: u32 = 100;
+/// How long a TCP connection may take to send a request, or to read an answer.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// How long to wait before trying a port again that somebody else uses.
 const RETRY: Duration = Duration::from_secs(2);
@@ -146,7 +147,7 @@ impl NameServer {
         });
         let (server, token) = (self.clone(), tasks.token().clone());
         tasks.spawn("dns tcp", async move {
-            token.run_until_cancelled(server.serve_tcp(&*tcp)).await;
+            token.run_until_cancelled(server.serve_tcp(tcp)).await;
         });
     }
 
@@ -171,17 +172,14 @@ impl NameServer {
         }
     }
 
-    async fn serve_tcp(&self, listener: &dyn Listener) {
+    async fn serve_tcp(&self, listener: Box<dyn Listener>) {
+        let gate = Gate::new(&self.env, listener, ConnLimits::of(CONNS_MAX));
         let mut conns = FuturesUnordered::new();
         loop {
             tokio::select! {
                 biased;
                 Some(_) = conns.next() => {}
-                accepted = listener.accept(), if conns.len() < CONNS_MAX => match accepted {
-                    Ok((conn, from)) => conns.push(self.serve_conn(conn, from.ip())),
-                    // Most likely there are too many open files.
-                    Err(_) => self.env.clock.sleep(RETRY).await,
-                }
+                (conn, from) = gate.accept() => conns.push(self.serve_conn(conn, from.ip())),
             }
         }
     }
@@ -199,7 +197,9 @@ impl NameServer {
             let request = next.map_err(|_| io::ErrorKind::TimedOut)??;
             let answer = self.answer(&request, from, Transport::Tcp).await;
             let answer = answer.ok_or(io::ErrorKind::InvalidData)?;
-            conn.write_all(&forward::framed(&answer)).await?;
+            let answer = forward::framed(&answer);
+            let sent = timeout(&*self.env.clock, IDLE_MAX, conn.write_all(&answer)).await;
+            sent.map_err(|_| io::ErrorKind::TimedOut)??;
         }
     }
 

@@ -3,7 +3,7 @@
 //! Pure.
 
 use hyper::header::{
-    CONNECTION, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE, TE,
+    CONNECTION, COOKIE, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHENTICATE, TE,
     TRANSFER_ENCODING, UPGRADE,
 };
 
@@ -51,8 +51,8 @@ pub(super) fn cookie_value(headers: &HeaderMap, name: &str) -> Option<String> {
     })
 }
 
-/// Removes the headers that are for the connection of the client, and says who it is.
-pub(super) fn prepare(headers: &mut HeaderMap, host: &str, client: Client, is_upgrade: bool) {
+/// Removes the headers that are for the connection of the client.
+pub(super) fn prepare(headers: &mut HeaderMap, is_upgrade: bool) {
     let upgrade = headers.get(UPGRADE).cloned().filter(|_| is_upgrade);
     remove_hop_by_hop(headers);
     if let Some(upgrade) = upgrade {
@@ -70,18 +70,57 @@ pub(super) fn prepare(headers: &mut HeaderMap, host: &str, client: Client, is_up
     {
         headers.insert(COOKIE, joined);
     }
+}
+
+/// Says who has asked for what, in place of what the client claims. A trusted proxy knows it better.
+pub(super) fn say_origin(headers: &mut HeaderMap, host: &str, client: Client) {
+    let is_believed = |name: &str| client.is_trusted && !name.contains('_');
+    remove_all(headers, |name| is_of_proxy(name) && !is_believed(name));
     let ip = client.addr.ip().to_canonical().to_string();
+    if client.is_trusted {
+        let before = headers.get_all(&FORWARDED[0]).iter();
+        let all: Vec<_> = before
+            .map(HeaderValue::as_bytes)
+            .chain([ip.as_bytes()])
+            .collect();
+        if let Ok(all) = HeaderValue::from_bytes(&all.join(&b", "[..])) {
+            headers.insert(&FORWARDED[0], all);
+        }
+    }
     let proto = if client.is_secure { "https" } else { "http" };
     let default_port = if client.is_secure { "443" } else { "80" };
     let port = host.strip_prefix(without_port(host)).unwrap_or_default();
     let port = port.strip_prefix(':').unwrap_or(default_port);
-    headers.remove(HOST);
-    // One more for the host, which depends on the instance.
-    headers.reserve(FORWARDED.len() + 1);
+    headers.reserve(FORWARDED.len());
     for (name, value) in FORWARDED.iter().zip([&ip, &ip, proto, host, port]) {
         if let Ok(value) = HeaderValue::from_str(value) {
-            headers.insert(name, value);
+            headers.entry(name).or_insert(value);
         }
+    }
+}
+
+/// Whether services believe a header because only a proxy sets it.
+fn is_of_proxy(name: &str) -> bool {
+    const PREFIX: &str = "x-forwarded-";
+    let start = name.get(..PREFIX.len()).unwrap_or_default();
+    is_alike(start, PREFIX) || is_alike(name, "x-real-ip") || name == "forwarded"
+}
+
+/// Whether two names are the same for CGI and WSGI, which read `_` and `-` alike.
+fn is_alike(one: &str, other: &str) -> bool {
+    let dashed = |byte| if byte == b'_' { b'-' } else { byte };
+    one.len() == other.len() && one.bytes().map(dashed).eq(other.bytes().map(dashed))
+}
+
+/// Removes a header in all the spellings that a service may take for it.
+pub(crate) fn remove_alike(headers: &mut HeaderMap, name: &HeaderName) {
+    remove_all(headers, |other| is_alike(other, name.as_str()));
+}
+
+fn remove_all(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {
+    let found = headers.keys().filter(|name| is_unwanted(name.as_str()));
+    for name in found.cloned().collect::<Vec<_>>() {
+        headers.remove(name);
     }
 }
 

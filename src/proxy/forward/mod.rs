@@ -3,6 +3,7 @@
 mod body;
 mod connection;
 mod headers;
+mod inbound;
 mod pool;
 
 use std::io::ErrorKind;
@@ -10,8 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use hyper::body::Incoming;
-use hyper::header::{HOST, HeaderValue, SET_COOKIE};
+use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, SET_COOKIE};
 use hyper::http::request::Parts;
 use hyper::http::uri::PathAndQuery;
 use hyper::upgrade::OnUpgrade;
@@ -19,11 +19,13 @@ use hyper::{Method, Request, Response, StatusCode, Uri, Version};
 use hyper_util::rt::TokioIo;
 
 use self::body::SharedBody;
+pub(crate) use self::headers::remove_alike;
 use self::headers::{cookie_value, prepare, remove_hop_by_hop, wants_upgrade};
+pub(crate) use self::inbound::Inbound;
 use self::pool::Pool;
 use super::balance::Balancer;
 use super::connector::{Connector, connect};
-use super::http_server::{Client, text};
+use super::http_server::text;
 use super::routes::{Backend, Protocol};
 use tumen_env::{Env, TaskSet};
 
@@ -92,6 +94,13 @@ impl Outgoing<'_> {
     }
 }
 
+/// Whether the body of a request may be a stream of messages, with any time between them.
+fn is_grpc(parts: &Parts) -> bool {
+    let kind = parts.headers.get(CONTENT_TYPE);
+    parts.version == Version::HTTP_2
+        && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
 impl Forwarder {
     /// Its connections end with `tasks`.
     pub(super) fn new(env: &Env, connector: impl Connector + 'static, tasks: &TaskSet) -> Self {
@@ -104,13 +113,8 @@ impl Forwarder {
     }
 
     /// The response of an instance, or one that says why there is none.
-    pub(super) async fn forward(
-        &self,
-        backend: &Backend,
-        mut request: Request<Incoming>,
-        host: &str,
-        client: Client,
-    ) -> Response<Body> {
+    pub(super) async fn forward(&self, backend: &Backend, inbound: Inbound) -> Response<Body> {
+        let (mut request, host) = (inbound.request, inbound.host.as_str());
         if backend.targets.is_empty() {
             return text(StatusCode::SERVICE_UNAVAILABLE, "no available server\n");
         }
@@ -118,8 +122,11 @@ impl Forwarder {
         let (mut parts, body) = request.into_parts();
         let cookie = backend.cookie.as_deref();
         let preferred = cookie.and_then(|name| cookie_value(&parts.headers, name));
-        prepare(&mut parts.headers, host, client, upgrade.is_some());
-        let body = SharedBody::new(body);
+        // Middlewares may have added some.
+        prepare(&mut parts.headers, upgrade.is_some());
+        parts.headers.remove(HOST);
+        let clock = (!is_grpc(&parts)).then(|| self.env.clock.clone());
+        let body = SharedBody::new(body, clock);
         let request = Outgoing {
             backend,
             host,
@@ -144,6 +151,9 @@ impl Forwarder {
                 }
                 Err(failure) => failure,
             };
+            if request.body.is_late() {
+                return text(StatusCode::REQUEST_TIMEOUT, "the body arrives too slowly\n");
+            }
             let (Failure::Unreachable(reason) | Failure::NoResponse(reason)) = &failure;
             if self.balancer.avoid(&target.address, self.env.clock.now()) {
                 tracing::warn!(

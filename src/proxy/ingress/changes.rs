@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use tumen_env::Env;
 use tumen_env::task::backoff::Backoff;
 use tumen_model::Index;
-use tumen_rpc::api::{Api, Query, TypedRead};
+use tumen_rpc::api::{Api, ApiError, Query, TypedRead};
 
 /// How long one read waits for a change.
 const READ_WAIT: Duration = Duration::from_secs(300);
@@ -35,7 +35,16 @@ impl<T: Clone> Changes<T> {
 
     /// Waits for the next result.
     pub(super) async fn next(&mut self) -> T {
-        let never = CancellationToken::new();
+        loop {
+            match self.try_next().await {
+                Ok(value) => return value,
+                Err(error) => self.wait_after(&error).await,
+            }
+        }
+    }
+
+    /// Waits for the next result, or for an error.
+    pub(super) async fn try_next(&mut self) -> Result<T, ApiError> {
         loop {
             let min_index = self.index;
             let query = |read| Query {
@@ -43,19 +52,18 @@ impl<T: Clone> Changes<T> {
                 wait: READ_WAIT,
                 ..Query::stale(read)
             };
-            match self.read.clone().send(&*self.api, query).await {
-                Ok(response) => {
-                    self.backoff.reset();
-                    self.index = response.index;
-                    if response.index > min_index {
-                        return response.value;
-                    }
-                }
-                Err(error) => {
-                    tracing::debug!(target: "ingress", %error, "could not read from the servers");
-                    self.backoff.wait(&never).await;
-                }
+            let response = self.read.clone().send(&*self.api, query).await?;
+            self.backoff.reset();
+            self.index = response.index;
+            if response.index > min_index {
+                return Ok(response.value);
             }
         }
+    }
+
+    /// Waits until it is time for another attempt.
+    pub(super) async fn wait_after(&mut self, error: &ApiError) {
+        tracing::debug!(target: "ingress", %error, "could not read from the servers");
+        self.backoff.wait(&CancellationToken::new()).await;
     }
 }

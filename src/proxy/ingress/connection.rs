@@ -37,7 +37,14 @@ impl Ingress {
             Ok(Some(conn))
         };
         match http {
-            Ok(Some(conn)) => self.serve_http(conn, Client { addr, is_secure }).await,
+            Ok(Some(conn)) => {
+                let client = Client {
+                    addr,
+                    is_secure,
+                    is_trusted: self.limits.trusts(addr.ip()),
+                };
+                self.serve_http(conn, client).await;
+            }
             Ok(None) => {}
             Err(reason) => tracing::debug!(
                 target: "ingress", client = %addr, port = entry.port, reason, "connection failed"

@@ -8,19 +8,24 @@ mod certificates;
 mod challenge;
 mod changes;
 mod connection;
+mod owners;
 mod request;
 mod steps;
 #[cfg(test)]
 mod tests;
 
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::sync::{Semaphore, watch};
+use futures_util::StreamExt;
+use futures_util::stream::unfold;
+use tokio::sync::watch;
 
 use super::balance::Balancer;
 use super::connector::Direct;
 use super::forward::Forwarder;
+pub use super::gate::ConnLimits;
+use super::gate::Gate;
 use super::routes::{Problem, Routes};
 use tumen_env::tls::{ClientConfig, ServerConfig};
 use tumen_env::{Env, Listener, TaskSet};
@@ -32,12 +37,8 @@ pub use acme::AcmeConfig;
 use certificates::Certificates;
 pub use challenge::{Challenge, DnsWebhook};
 use changes::Changes;
+use owners::Owners;
 use steps::Steps;
-
-/// How many connections a listener has at once. Others wait.
-const CONNS_MAX: usize = 10_000;
-/// How long to wait after a connection could not be accepted: there are too many open files.
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// What all connections share.
 struct Ingress {
@@ -54,6 +55,7 @@ struct Ingress {
     tls_for_tcp: Arc<ServerConfig>,
     /// The port to which requests without TLS are redirected.
     https_port: Option<u16>,
+    limits: ConnLimits,
 }
 
 /// The listeners of an ingress, and where it gets certificates.
@@ -63,6 +65,8 @@ pub struct Settings {
     pub acme: Option<AcmeConfig>,
     /// Verifies instances that speak HTTPS; `None`: with the authorities that the machine trusts.
     pub backend_tls: Option<ClientConfig>,
+    /// Those of each listener.
+    pub limits: ConnLimits,
 }
 
 /// Serves requests until `tasks` is shut down, with the services of the cluster behind `api`.
@@ -82,6 +86,7 @@ pub async fn run(env: Env, api: Arc<dyn Api>, settings: Settings, tasks: TaskSet
         tls_for_http: certificates.config(&[b"h2", b"http/1.1"]),
         tls_for_tcp: certificates.config(&[]),
         https_port: https.map(|entry| entry.port),
+        limits: settings.limits,
         tasks: tasks.clone(),
         certificates,
         routes,
@@ -101,14 +106,32 @@ pub async fn run(env: Env, api: Arc<dyn Api>, settings: Settings, tasks: TaskSet
 }
 
 impl Ingress {
-    /// Updates the routes whenever a service has changed.
+    /// Updates the routes whenever a service or the hosts of a namespace have changed. There are none
+    /// until both are known.
     async fn follow_services(self: Arc<Self>) {
-        let read = read::services(None);
-        let mut changes = Changes::new(&self.env, self.api.clone(), read);
+        let mut changes = Changes::new(&self.env, self.api.clone(), read::services(None));
+        // First, since it shows that the servers know this node: see `Owners`.
+        let mut services = changes.next().await;
+        let mut owners = Owners::new(&self.env, self.api.clone());
+        let mut hosts = owners.next().await;
+        // As streams, neither read begins anew when the other one ends.
+        let mut new_services = pin!(unfold(changes, async |mut changes| Some((
+            changes.next().await,
+            changes
+        ))));
+        let mut new_hosts = pin!(unfold(owners, async |mut owners| Some((
+            owners.next().await,
+            owners
+        ))));
         loop {
-            let routes = Arc::new(Routes::new(&changes.next().await));
+            let routes = Arc::new(Routes::with_owners(&services, hosts.clone()));
             let before = self.routes.send_replace(routes.clone());
             report(&before, &routes);
+            tokio::select! {
+                biased;
+                Some(new) = new_hosts.next() => hosts = new,
+                Some(new) = new_services.next() => services = new,
+            }
         }
     }
 
@@ -130,22 +153,13 @@ impl Ingress {
     }
 
     async fn accept(self: Arc<Self>, entry: Arc<EntryPoint>, listener: Box<dyn Listener>) {
-        let room = Arc::new(Semaphore::new(CONNS_MAX));
+        let gate = Gate::new(&self.env, listener, self.limits.clone());
         loop {
-            let permit = room.clone().acquire_owned().await;
-            match listener.accept().await {
-                Ok((conn, from)) => {
-                    let (ingress, entry) = (self.clone(), entry.clone());
-                    self.tasks.spawn("ingress connection", async move {
-                        let _permit = permit;
-                        ingress.serve(&entry, conn, from).await;
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!(target: "ingress", %error, "could not accept a connection");
-                    self.env.clock.sleep(ACCEPT_RETRY).await;
-                }
-            }
+            let (conn, from) = gate.accept().await;
+            let (ingress, entry) = (self.clone(), entry.clone());
+            self.tasks.spawn("ingress connection", async move {
+                ingress.serve(&entry, conn, from).await;
+            });
         }
     }
 }

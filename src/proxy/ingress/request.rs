@@ -9,8 +9,9 @@ use hyper::{Request, Response, StatusCode};
 
 use super::steps::Next;
 use super::{Ingress, challenge};
-use crate::http_server::{self, Client, host_of, text, without_port};
-use crate::routes::{Found, rule};
+use crate::forward::Inbound;
+use crate::http_server::{self, Client, host_of, text};
+use crate::routes::Found;
 use tumen_env::Conn;
 use tumen_model::traffic;
 
@@ -22,46 +23,39 @@ impl Ingress {
         }
     }
 
-    async fn handle(
-        self: Arc<Self>,
-        mut request: Request<Incoming>,
-        client: Client,
-    ) -> Response<Body> {
+    async fn handle(self: Arc<Self>, request: Request<Incoming>, client: Client) -> Response<Body> {
         let Some(host) = host_of(&request) else {
             return text(StatusCode::BAD_REQUEST, "the request names no host\n");
         };
+        let mut request = match Inbound::new(request, host, client) {
+            Ok(request) => request,
+            Err(error) => return error.into_response(),
+        };
         if !client.is_secure
-            && let Some(token) = request.uri().path().strip_prefix(challenge::HTTP_PATH)
+            && let Some(token) = request.path().as_str().strip_prefix(challenge::HTTP_PATH)
             && let Some(answer) = Box::pin(challenge::http_answer(&*self.api, token)).await
         {
             return answer.into_response();
         }
         let routes = self.routes.borrow().clone();
-        let wanted = rule::Request {
-            host: without_port(&host),
-            method: request.method().as_str(),
-            path: request.uri().path(),
-            query: request.uri().query().unwrap_or_default(),
-            headers: request.headers(),
-            client: client.addr.ip().to_canonical(),
-        };
-        let route = match routes.find(&wanted, client.is_secure) {
+        let route = match routes.find(&request.for_rules(), client.is_secure) {
             Found::Route(route) => route,
-            Found::OnlySecure => return self.redirect(without_port(&host), &request),
+            Found::OnlySecure => return self.redirect(&request),
             Found::Refused => {
                 let reason = "a tag for this request is not supported: see the page of services\n";
                 return text(StatusCode::SERVICE_UNAVAILABLE, reason);
             }
+            Found::Ambiguous => {
+                let reason = "a service may read this path as one that is protected\n";
+                return text(StatusCode::BAD_REQUEST, reason);
+            }
             Found::Nothing => return text(StatusCode::NOT_FOUND, "404 page not found\n"),
         };
         let backend = &route.backend;
-        let response = match self.steps.before(route, &mut request, &host, client).await {
+        let response = match self.steps.before(route, &mut request).await {
             Next::Respond(response) => *response,
             Next::Forward(after) => {
-                let response = self
-                    .forwarder
-                    .forward(backend, request, &host, client)
-                    .await;
+                let response = self.forwarder.forward(backend, request).await;
                 after.apply(response).await
             }
         };
@@ -77,7 +71,7 @@ impl Ingress {
     }
 
     /// Sends a client to the same URL with TLS.
-    fn redirect(&self, host: &str, request: &Request<Incoming>) -> Response<Body> {
+    fn redirect(&self, request: &Inbound) -> Response<Body> {
         let Some(port) = self.https_port else {
             return text(StatusCode::NOT_FOUND, "404 page not found\n");
         };
@@ -85,7 +79,7 @@ impl Ingress {
             443 => String::new(),
             port => format!(":{port}"),
         };
-        let target = request.uri().path_and_query().map_or("/", |p| p.as_str());
+        let (host, target) = (request.host_name(), request.target());
         Redirect::permanent(&format!("https://{host}{port}{target}")).into_response()
     }
 }

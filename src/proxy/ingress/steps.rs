@@ -9,12 +9,10 @@ use axum::body::Body;
 use axum::response::IntoResponse;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT_ENCODING, AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, LOCATION, RETRY_AFTER,
     WWW_AUTHENTICATE,
 };
-use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
@@ -22,10 +20,13 @@ use tokio::time::Instant;
 use tower_http::compression::Compression;
 use tower_service::Service;
 
-use crate::http_server::{Client, text, without_port};
+use crate::forward::{Inbound, remove_alike};
+use crate::http_server::{Client, text};
 use crate::routes::Route;
 use crate::routes::middleware::{Hash, Headers, Middleware, RateLimit};
+use crate::routes::path::{self, NormalPath, PathError};
 use tumen_env::Env;
+use tumen_model::Namespace;
 
 /// How many clients are counted for rate limits. When there are more, all begin anew.
 const BUCKETS_MAX: usize = 100_000;
@@ -46,11 +47,22 @@ pub(super) struct After {
     compress: Option<HeaderValue>,
 }
 
+/// Whose requests a rate limit counts. Routers of different services may have the same name.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Counted {
+    client: IpAddr,
+    namespace: Namespace,
+    service: String,
+    router: String,
+    /// That of the limit among the middlewares.
+    position: usize,
+}
+
 /// What middlewares remember between requests.
 pub(super) struct Steps {
     env: Env,
     /// For each route and client, the number of requests that it may send now, and since when.
-    buckets: Mutex<BTreeMap<(String, IpAddr), (f64, Instant)>>,
+    buckets: Mutex<BTreeMap<Counted, (f64, Instant)>>,
     /// Hashes of correct passwords with the hash that they fit.
     passwords: Mutex<BTreeSet<[u8; 32]>>,
 }
@@ -65,15 +77,9 @@ impl Steps {
     }
 
     /// Changes a request as the route says, or responds to it.
-    pub(super) async fn before(
-        &self,
-        route: &Route,
-        request: &mut Request<Incoming>,
-        host: &str,
-        client: Client,
-    ) -> Next {
-        let mut after = After::default();
-        for middleware in &route.middlewares {
+    pub(super) async fn before(&self, route: &Route, request: &mut Inbound) -> Next {
+        let (mut after, client) = (After::default(), request.client);
+        for (position, middleware) in route.middlewares.iter().enumerate() {
             let response = match middleware {
                 Middleware::Headers(Headers {
                     request: wanted,
@@ -87,7 +93,7 @@ impl Steps {
                     after.compress = request.headers().get(ACCEPT_ENCODING).cloned();
                     None
                 }
-                Middleware::RateLimit(limit) => self.limit(&route.name, client, *limit),
+                Middleware::RateLimit(limit) => self.limit((route, position), client, *limit),
                 Middleware::IpAllowList { ranges, rejected } => {
                     let ip = client.addr.ip();
                     let admitted = ranges.iter().any(|range| range.contains(ip));
@@ -105,12 +111,11 @@ impl Steps {
                     failed
                 }
                 Middleware::RedirectScheme { .. } | Middleware::RedirectRegex { .. } => {
-                    redirect(middleware, request, host, client)
+                    redirect(middleware, request)
                 }
-                path => {
-                    change_path(path, request);
-                    None
-                }
+                path => change_path(path, request)
+                    .err()
+                    .map(IntoResponse::into_response),
             };
             if let Some(response) = response {
                 return Next::Respond(Box::new(response));
@@ -120,7 +125,12 @@ impl Steps {
     }
 
     /// Counts a request. Returns an error response if the client has sent too many.
-    fn limit(&self, route: &str, client: Client, limit: RateLimit) -> Option<Response<Body>> {
+    fn limit(
+        &self,
+        (route, position): (&Route, usize),
+        client: Client,
+        limit: RateLimit,
+    ) -> Option<Response<Body>> {
         if limit.average <= 0.0 {
             return None;
         }
@@ -129,7 +139,13 @@ impl Steps {
         if buckets.len() >= BUCKETS_MAX {
             buckets.clear();
         }
-        let key = (route.to_string(), client.addr.ip().to_canonical());
+        let key = Counted {
+            client: client.addr.ip().to_canonical(),
+            namespace: route.backend.namespace.clone(),
+            service: route.backend.service.clone(),
+            router: route.name.clone(),
+            position,
+        };
         let most = limit.burst.max(1.0);
         let (left, since) = buckets.entry(key).or_insert((most, now));
         let per_second = limit.average / limit.period.as_secs_f64();
@@ -150,7 +166,7 @@ impl Steps {
         &self,
         users: &[(String, Hash)],
         realm: &str,
-        request: &Request<Incoming>,
+        request: &Inbound,
     ) -> Option<Response<Body>> {
         let given = request.headers().get(AUTHORIZATION).and_then(credentials);
         if let Some((name, password)) = given
@@ -194,26 +210,21 @@ fn credentials(header: &HeaderValue) -> Option<(String, String)> {
 
 fn set_headers(headers: &mut HeaderMap, wanted: &[(HeaderName, Option<HeaderValue>)]) {
     for (name, value) in wanted {
-        match value {
-            Some(value) => {
-                headers.insert(name, value.clone());
-            }
-            None => {
-                headers.remove(name);
-            }
+        remove_alike(headers, name);
+        if let Some(value) = value {
+            headers.insert(name, value.clone());
         }
     }
 }
 
 /// The response that sends the client elsewhere, unless it is there already.
-fn redirect(
-    middleware: &Middleware,
-    request: &Request<Incoming>,
-    host: &str,
-    client: Client,
-) -> Option<Response<Body>> {
-    let scheme = if client.is_secure { "https" } else { "http" };
-    let target = request.uri().path_and_query().map_or("/", |p| p.as_str());
+fn redirect(middleware: &Middleware, request: &Inbound) -> Option<Response<Body>> {
+    let scheme = if request.client.is_secure {
+        "https"
+    } else {
+        "http"
+    };
+    let (host, target) = (&request.host, request.target());
     let (location, permanent) = match middleware {
         Middleware::RedirectScheme {
             scheme: wanted,
@@ -222,7 +233,7 @@ fn redirect(
         } if wanted != scheme => {
             let port = port.filter(|port| ![80, 443].contains(port));
             let port = port.map_or(String::new(), |port| format!(":{port}"));
-            let host = without_port(host);
+            let host = request.host_name();
             (format!("{wanted}://{host}{port}{target}"), *permanent)
         }
         Middleware::RedirectRegex {
@@ -247,51 +258,27 @@ fn redirect(
     Some((status, [(LOCATION, location)]).into_response())
 }
 
-/// Changes the path of a request, and keeps its query.
-fn change_path(middleware: &Middleware, request: &mut Request<Incoming>) {
-    let path = request.uri().path().to_string();
-    let mut removed = None;
-    let mut without = |prefix: &str| {
-        removed = Some(prefix.to_string());
-        path[prefix.len()..].to_string()
-    };
-    let changed = match middleware {
-        Middleware::StripPrefix(prefixes) => {
-            let found = prefixes.iter().find(|prefix| path.starts_with(*prefix));
-            found.map(|prefix| without(prefix))
+/// Changes the path of a request.
+fn change_path(middleware: &Middleware, request: &mut Inbound) -> Result<(), PathError> {
+    let stripped = middleware.stripped(request.path());
+    let old = request.path().as_str();
+    let new = match (middleware, stripped) {
+        (_, Some(prefix)) => old[prefix.len()..].to_string(),
+        (Middleware::AddPrefix(prefix), _) => format!("{prefix}{old}"),
+        (Middleware::ReplacePath(new), _) => new.clone(),
+        (Middleware::ReplacePathRegex { regex, replacement }, _) => {
+            regex.replace(old, replacement.as_str()).into_owned()
         }
-        Middleware::StripPrefixRegex(regexes) => {
-            let mut found = regexes.iter().filter_map(|regex| regex.find(&path));
-            let found = found.find(|found| found.start() == 0);
-            found.map(|found| without(found.as_str()))
-        }
-        Middleware::AddPrefix(prefix) => Some(format!("{prefix}{path}")),
-        Middleware::ReplacePath(new) => Some(new.clone()),
-        Middleware::ReplacePathRegex { regex, replacement } => {
-            Some(regex.replace(&path, replacement.as_str()).into_owned())
-        }
-        _ => None,
+        _ => return Ok(()),
     };
-    let Some(changed) = changed.filter(|changed| *changed != path) else {
-        return;
-    };
-    let slash = if changed.starts_with('/') { "" } else { "/" };
-    let query = request
-        .uri()
-        .query()
-        .map_or(String::new(), |q| format!("?{q}"));
-    let Ok(target) = PathAndQuery::try_from(format!("{slash}{changed}{query}")) else {
-        return;
-    };
-    let mut parts = request.uri().clone().into_parts();
-    parts.path_and_query = Some(target);
-    if let Ok(uri) = hyper::Uri::from_parts(parts) {
-        *request.uri_mut() = uri;
+    if new == old {
+        return Ok(());
     }
-    if let Some(prefix) = removed.and_then(|prefix| HeaderValue::try_from(prefix).ok()) {
+    if let Some(Ok(prefix)) = stripped.map(|prefix| HeaderValue::try_from(path::encode(prefix))) {
         let name = HeaderName::from_static("x-forwarded-prefix");
         request.headers_mut().insert(name, prefix);
     }
+    request.set_path(NormalPath::rewritten(&new)?)
 }
 
 impl After {

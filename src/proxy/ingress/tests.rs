@@ -1,8 +1,10 @@
 mod connections;
+mod guards;
 mod tcp;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::sync::CancellationToken;
@@ -40,12 +42,15 @@ fn tagged(address: &str, options: &[&str]) -> ServiceRegistration {
 
 impl World {
     async fn start(services: Vec<ServiceRegistration>) -> Self {
-        let sim = SimWorld::new(1);
-        let env = sim.env("ingress");
         let cluster = Arc::new(FakeServers::default());
         cluster.set(services);
+        Self::start_with(cluster, Settings::default()).await
+    }
+
+    async fn start_with(cluster: Arc<FakeServers>, mut settings: Settings) -> Self {
+        let sim = SimWorld::new(1);
+        let env = sim.env("ingress");
         let tasks = TaskSet::new(CancellationToken::new());
-        let mut settings = Settings::default();
         for (name, port) in [("web", 80), ("websecure", 8443), ("db", 5432)] {
             let listener = env.net.listen(SocketAddr::new(addr(HTTP).ip(), port)).await;
             let name = name.to_string();
@@ -281,7 +286,8 @@ async fn a_connection_may_change_its_protocol() {
 #[tokio::test(start_paused = true)]
 async fn silent_clients_are_disconnected() {
     let world = World::start(Vec::new()).await;
-    for sent in ["", "GET / HTTP/1.1\r\nHost: a\r\n"] {
+    let http2 = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+    for sent in ["", "P", http2, "GET / HTTP/1.1\r\nHost: a\r\n"] {
         let limit = Duration::from_secs(1);
         let mut conn = world.env.net.connect(addr(HTTP), limit).await.unwrap();
         conn.write_all(sent.as_bytes()).await.unwrap();

@@ -6,21 +6,35 @@ use std::sync::Arc;
 
 use super::labels::Options;
 use super::middleware::Middleware;
-use super::tcp::TcpRoute;
+use super::path::spelling;
+use super::rule::Rule;
 use super::{Backend, Protocol, Requests, Route, Routes, Service};
 
 impl Service<'_> {
-    /// Adds the route for what follows `urlprefix-`.
+    /// Adds the route for what follows `urlprefix-`, or else keeps its requests from other routes.
     pub(super) fn add_fabio_route(&self, tag: &str, routes: &mut Routes) -> Result<(), String> {
         let words: Vec<&str> = tag.split_whitespace().collect();
         let (source, options) = words.split_first().ok_or("it is empty")?;
         if options.contains(&"proto=tcp") {
-            routes
-                .tcp
-                .push(Arc::new(self.fabio_tcp_route(source, options)?));
+            let router = tcp_router(source)?;
+            let is_known = |word: &str| word == "proto=tcp" || word.starts_with("weight=");
+            if let Some(word) = options.iter().find(|word| !is_known(word)) {
+                routes
+                    .refused_tcp
+                    .push(self.refuse_widely(router, Rule::parse_tcp));
+                return Err(format!("the option {word} is not supported"));
+            }
+            routes.tcp.push(Arc::new(self.tcp_route(source, router)?));
             return Ok(());
         }
-        let (requests, middlewares) = parse(tag)?;
+        let (requests, middlewares) = parse(tag).inspect_err(|_| {
+            let guards = ["allow=", "deny=", "auth="];
+            let has_guard = options
+                .iter()
+                .any(|word| guards.iter().any(|name| word.starts_with(name)));
+            let refused = requests(tag).map(|requests| self.refuse(requests, has_guard));
+            routes.refused.extend(refused);
+        })?;
         let protocol = match (
             options.contains(&"proto=https"),
             options.contains(&"tlsskipverify=true"),
@@ -46,31 +60,27 @@ impl Service<'_> {
         });
         Ok(())
     }
+}
 
-    /// `:PORT` takes all connections to a port, `HOST/` those with TLS for a host.
-    fn fabio_tcp_route(&self, source: &str, words: &[&str]) -> Result<TcpRoute, String> {
-        let is_known = |word: &str| word == "proto=tcp" || word.starts_with("weight=");
-        if let Some(word) = words.iter().find(|word| !is_known(word)) {
-            return Err(format!("the option {word} is not supported"));
-        }
-        let mut options = Options::default();
-        let mut set = |name: &str, value: &str| options.set(name.to_string(), value.to_string());
-        let host = source.trim_end_matches('/');
-        if source.starts_with(':') {
-            set("rule", "HostSNI(`*`)");
-            set("entrypoints", source);
-        } else if host.is_empty() || host.contains([':', '/', '*']) {
-            return Err("only TCP routes of the forms :PORT and HOST/ are supported".to_string());
-        } else {
-            set("rule", &format!("HostSNI(`{host}`)"));
-            set("tls.passthrough", "true");
-        }
-        self.tcp_route(source, options)
+/// `:PORT` takes all connections to a port, `HOST/` those with TLS for a host.
+fn tcp_router(source: &str) -> Result<Options, String> {
+    let mut options = Options::default();
+    let mut set = |name: &str, value: &str| options.set(name.to_string(), value.to_string());
+    let host = source.trim_end_matches('/');
+    if source.starts_with(':') {
+        set("rule", "HostSNI(`*`)");
+        set("entrypoints", source);
+    } else if host.is_empty() || host.contains([':', '/', '*']) {
+        return Err("only TCP routes of the forms :PORT and HOST/ are supported".to_string());
+    } else {
+        set("rule", &format!("HostSNI(`{host}`)"));
+        set("tls.passthrough", "true");
     }
+    Ok(options)
 }
 
 /// Which requests the tag is for. `tag`: what follows `urlprefix-`.
-pub(super) fn requests(tag: &str) -> Result<Requests, String> {
+fn requests(tag: &str) -> Result<Requests, String> {
     let source = tag.split_whitespace().next().unwrap_or_default();
     let Some((host, path)) = source.split_once('/') else {
         return Err("only routes of the form HOST/PATH are supported".to_string());
@@ -89,7 +99,7 @@ fn parse(tag: &str) -> Result<(Requests, Vec<Middleware>), String> {
     for word in tag.split_whitespace().skip(1) {
         match word.split_once('=') {
             Some(("strip", prefix)) => {
-                middlewares.push(Middleware::StripPrefix(vec![prefix.to_string()]));
+                middlewares.push(Middleware::StripPrefix(vec![spelling(prefix)]));
             }
             Some(("prepend", prefix)) => {
                 middlewares.push(Middleware::AddPrefix(prefix.to_string()));

@@ -101,6 +101,15 @@ impl Labels {
         labels
     }
 
+    /// Whether a tag that is not understood may be meant for a router, such as its misspelled
+    /// middlewares.
+    pub(super) fn are_incomplete(&self) -> bool {
+        self.unknown.iter().any(|tag| {
+            let protocol = tag.split('.').nth(1).unwrap_or_default();
+            ["http", "tcp"].contains(&protocol.to_ascii_lowercase().as_str())
+        })
+    }
+
     /// Returns whether the label is understood.
     fn add(&mut self, label: &str) -> bool {
         let (key, value) = label.split_once('=').unwrap_or((label, ""));
@@ -108,9 +117,9 @@ impl Labels {
         let lower = key.to_ascii_lowercase();
         match lower.as_str() {
             "enable" => {
-                self.enable = match value {
-                    "true" => Some(true),
-                    "false" => Some(false),
+                self.enable = match value.to_ascii_lowercase().as_str() {
+                    "true" | "1" => Some(true),
+                    "false" | "0" => Some(false),
                     _ => return false,
                 };
                 return true;

@@ -10,6 +10,7 @@ use regex::Regex;
 
 use super::labels::Options;
 pub use super::password::Hash;
+use super::path::{NormalPath, spelling};
 use super::rule::compile as regex;
 use tumen_model::text::address::IpRange;
 use tumen_model::text::duration;
@@ -68,6 +69,29 @@ pub struct RateLimit {
 }
 
 impl Middleware {
+    /// Whether it keeps some clients out.
+    pub(super) fn is_guard(&self) -> bool {
+        matches!(self, Self::BasicAuth { .. } | Self::IpAllowList { .. })
+    }
+
+    /// The prefix that it removes from a path.
+    pub(crate) fn stripped<'p>(&self, path: &'p NormalPath) -> Option<&'p str> {
+        let path = path.as_str();
+        match self {
+            Self::StripPrefix(prefixes) => {
+                let found = prefixes.iter().find(|prefix| path.starts_with(*prefix));
+                found.map(|prefix| &path[..prefix.len()])
+            }
+            Self::StripPrefixRegex(regexes) => {
+                let mut found = regexes.iter().filter_map(|regex| regex.find(path));
+                found
+                    .find(|found| found.start() == 0)
+                    .map(|found| found.as_str())
+            }
+            _ => None,
+        }
+    }
+
     /// Reads the options of one middleware, which begin with its type.
     pub(super) fn parse(options: &Options) -> Result<Self, String> {
         let mut all = options.clone();
@@ -98,7 +122,8 @@ impl Middleware {
             "stripprefix" => {
                 // Traefik 2 can keep a slash; no service needs the difference.
                 options.take("forceslash");
-                Self::StripPrefix(options.take_list("prefixes"))
+                let prefixes = options.take_list("prefixes");
+                Self::StripPrefix(prefixes.iter().map(|prefix| spelling(prefix)).collect())
             }
             "stripprefixregex" => {
                 let regexes = options.take_list("regex");

@@ -8,6 +8,8 @@ mod fabio;
 mod labels;
 pub mod middleware;
 mod password;
+pub mod path;
+mod refused;
 pub mod rule;
 pub mod tcp;
 #[cfg(test)]
@@ -20,11 +22,13 @@ use sha2::{Digest, Sha256};
 
 use crate::balance::Targets;
 use crate::instances::works;
+use tumen_model::ingress_hosts::{self, HostOwners};
 use tumen_model::text::address::join_host_port;
 use tumen_model::{Namespace, ServiceRegistration};
 
 use labels::{Labels, Objects, Options};
 use middleware::Middleware;
+use refused::{Refused, has_guard};
 use rule::{Request, Rule};
 use tcp::TcpRoute;
 
@@ -41,16 +45,8 @@ pub struct Routes {
     pub tcp: Vec<Arc<TcpRoute>>,
     pub problems: Vec<Problem>,
     refused: Vec<Refused>,
-}
-
-/// The requests of a route that is not understood. They must not take a more general route to the same
-/// service, which may lack a password.
-#[derive(Debug)]
-struct Refused {
-    namespace: Namespace,
-    service: String,
-    rule: Rule,
-    priority: i64,
+    refused_tcp: Vec<Refused>,
+    owners: HostOwners,
 }
 
 /// Where requests that fulfil a rule go.
@@ -120,12 +116,19 @@ pub enum Found<'a> {
     OnlySecure,
     /// The service has a route for the request that is not understood.
     Refused,
+    /// A service may take its path for one that another route guards.
+    Ambiguous,
     Nothing,
 }
 
 impl Routes {
-    /// The routes that these services ask for.
+    /// The routes that these services ask for, where no namespace has hosts of its own.
     pub fn new(services: &[ServiceRegistration]) -> Self {
+        Self::with_owners(services, HostOwners::default())
+    }
+
+    /// The routes that these services ask for. A host with an owner takes only those of that namespace.
+    pub fn with_owners(services: &[ServiceRegistration], owners: HostOwners) -> Self {
         let mut instances: BTreeMap<(&Namespace, &str), Vec<&ServiceRegistration>> =
             BTreeMap::new();
         for service in services {
@@ -139,7 +142,10 @@ impl Routes {
                 middlewares.insert((service.namespace(), name), options);
             }
         }
-        let mut routes = Self::default();
+        let mut routes = Self {
+            owners,
+            ..Self::default()
+        };
         for service in &services {
             let find = |name: &str| {
                 let own = service.labels.http.middlewares.get(name);
@@ -152,16 +158,27 @@ impl Routes {
         routes
             .tcp
             .sort_by_key(|route| std::cmp::Reverse(route.priority));
+        let foreign = routes.foreign_hosts();
+        routes.problems.extend(foreign);
         routes
     }
 
     /// The route for a request.
     pub fn find(&self, request: &Request<'_>, is_secure: bool) -> Found<'_> {
+        match self.first(request, is_secure) {
+            Found::Route(route) if self.evades_guard(route, request, is_secure) => Found::Ambiguous,
+            found => found,
+        }
+    }
+
+    fn first(&self, request: &Request<'_>, is_secure: bool) -> Found<'_> {
         let mut only_secure = false;
-        for route in self.list.iter().filter(|r| r.rule.matches(request)) {
+        let possible = self.http_for(request.host);
+        for route in possible.filter(|route| route.rule.matches(request)) {
             let is_for = if is_secure { route.secure } else { route.plain };
             if is_for {
-                return if self.is_refused(route, request) {
+                let mut higher = self.refused.iter().filter(|r| r.priority >= route.priority);
+                return if higher.any(|refused| refused.closes(&route.backend, request)) {
                     Found::Refused
                 } else {
                     Found::Route(route)
@@ -176,14 +193,68 @@ impl Routes {
         }
     }
 
-    fn is_refused(&self, route: &Route, request: &Request<'_>) -> bool {
-        let backend = &route.backend;
-        self.refused.iter().any(|refused| {
-            refused.service == backend.service
-                && refused.namespace == backend.namespace
-                && refused.priority >= route.priority
-                && refused.rule.matches(request)
-        })
+    /// Whether the service of a route may read the path as one that another route guards: `/admin` in
+    /// `/%2Fadmin` and `/;/admin`, or `/api/admin` in `/apiadmin` without the prefix `/api`.
+    fn evades_guard(&self, route: &Route, request: &Request<'_>, is_secure: bool) -> bool {
+        let loose = request.path.loose();
+        let mut middlewares = route.middlewares.iter();
+        let prefix = middlewares.find_map(|one| one.stripped(request.path));
+        let split =
+            prefix.and_then(|prefix| loose.as_ref().unwrap_or(request.path).split_after(prefix));
+        let mut readings = loose.iter().chain(&split);
+        readings.any(
+            |path| match self.first(&Request { path, ..*request }, is_secure) {
+                Found::Route(other) => {
+                    !std::ptr::eq(other, route)
+                        && other.middlewares.iter().any(Middleware::is_guard)
+                }
+                Found::Refused | Found::Ambiguous => true,
+                Found::OnlySecure | Found::Nothing => false,
+            },
+        )
+    }
+
+    /// Tells which backends may get what is sent to a host.
+    fn serving(&self, host: &str) -> impl Fn(&Backend) -> bool + use<'_> {
+        let owner = self.owners.owner(host);
+        move |backend| owner.is_none_or(|owner| *owner == backend.namespace)
+    }
+
+    /// The HTTP routes that may get requests for a host.
+    fn http_for(&self, host: &str) -> impl Iterator<Item = &Route> + use<'_> {
+        let serves = self.serving(host);
+        self.list.iter().filter(move |route| serves(&route.backend))
+    }
+
+    /// The hosts among these that belong to no other namespace than the backend's.
+    fn permitted<'a>(
+        &'a self,
+        backend: &'a Backend,
+        hosts: impl IntoIterator<Item = &'a str>,
+    ) -> impl Iterator<Item = &'a str> {
+        let is_free = |host: &&str| self.owners.other_owner(&backend.namespace, host).is_none();
+        hosts.into_iter().filter(is_free)
+    }
+
+    /// A problem for each host of another namespace that a route names.
+    fn foreign_hosts(&self) -> Vec<Problem> {
+        let http = self.list.iter();
+        let http = http.map(|r| ("router", &r.name, &r.rule, &r.domains, &*r.backend));
+        let tcp = self.tcp.iter();
+        let tcp = tcp.map(|r| ("TCP router", &r.name, &r.rule, &r.domains, &r.backend));
+        let mut problems = Vec::new();
+        for (kind, name, rule, domains, backend) in http.chain(tcp) {
+            let named = domains.iter().map(String::as_str).chain(rule.hosts());
+            let is_foreign =
+                |host: &&str| self.owners.other_owner(&backend.namespace, host).is_some();
+            let foreign: BTreeSet<&str> = named.filter(is_foreign).collect();
+            problems.extend(foreign.into_iter().map(|host| Problem {
+                namespace: backend.namespace.clone(),
+                service: backend.service.clone(),
+                reason: format!("{kind} {name}: {}", ingress_hosts::foreign(host)),
+            }));
+        }
+        problems
     }
 
     /// The hosts that need a certificate which everybody accepts: those with a route only for requests
@@ -194,13 +265,13 @@ impl Routes {
             .list
             .iter()
             .filter(|route| route.secure && !route.plain);
-        let http = secure.map(|route| (&route.rule, &route.domains));
+        let http = secure.map(|route| (&route.rule, &route.domains, &*route.backend));
         let tcp = self
             .terminating()
-            .map(|route| (&route.rule, &route.domains));
-        let hosts = http.chain(tcp).flat_map(|(rule, domains)| {
+            .map(|route| (&route.rule, &route.domains, &route.backend));
+        let hosts = http.chain(tcp).flat_map(|(rule, domains, backend)| {
             let wildcards = domains.iter().filter(|name| name.starts_with("*."));
-            wildcards.map(String::as_str).chain(rule.hosts())
+            self.permitted(backend, wildcards.map(String::as_str).chain(rule.hosts()))
         });
         let is_public = |host: &&str| {
             let is_ip = host.parse::<std::net::IpAddr>().is_ok();
@@ -212,9 +283,14 @@ impl Routes {
     /// The hosts that routes with TLS name.
     pub fn secure_hosts(&self) -> BTreeSet<&str> {
         let secure = self.list.iter().filter(|route| route.secure);
-        let rules = secure.map(|route| &route.rule);
-        let rules = rules.chain(self.terminating().map(|route| &route.rule));
-        rules.flat_map(Rule::hosts).collect()
+        let http = secure.map(|route| (&route.rule, &*route.backend));
+        let tcp = self
+            .terminating()
+            .map(|route| (&route.rule, &route.backend));
+        let hosts = http.chain(tcp);
+        hosts
+            .flat_map(|(rule, backend)| self.permitted(backend, rule.hosts()))
+            .collect()
     }
 }
 
@@ -271,20 +347,24 @@ impl<'a> Service<'a> {
             {
                 routers.insert(self.name().to_ascii_lowercase(), Options::default());
             }
-            for (name, mut options) in routers {
-                let added = self.requests(&mut options).and_then(|requests| {
-                    let route = self.route(&name, requests.clone(), options, find);
-                    route.inspect_err(|_| routes.refused.push(self.refuse(requests)))
-                });
-                match added {
-                    Ok(route) => routes.list.push(route),
-                    Err(reason) => reasons.push(format!("router {name}: {reason}")),
+            for (name, options) in routers {
+                if let Err(reason) = self.add_route(&name, options, find, routes) {
+                    reasons.push(format!("router {name}: {reason}"));
                 }
             }
             for (name, options) in &self.labels.tcp.routers {
-                match self.tcp_route(name, options.clone()) {
+                let route = self
+                    .complete()
+                    .and_then(|()| self.tcp_route(name, options.clone()));
+                match route {
                     Ok(route) => routes.tcp.push(Arc::new(route)),
-                    Err(reason) => reasons.push(format!("TCP router {name}: {reason}")),
+                    Err(reason) => {
+                        if has_guard(options) {
+                            let refused = self.refuse_widely(options.clone(), Rule::parse_tcp);
+                            routes.refused_tcp.push(refused);
+                        }
+                        reasons.push(format!("TCP router {name}: {reason}"));
+                    }
                 }
             }
         }
@@ -292,10 +372,6 @@ impl<'a> Service<'a> {
             if let Some(source) = tag.strip_prefix("urlprefix-")
                 && let Err(reason) = self.add_fabio_route(source, routes)
             {
-                let requests = fabio::requests(source);
-                routes
-                    .refused
-                    .extend(requests.map(|requests| self.refuse(requests)));
                 reasons.push(format!("{tag}: {reason}"));
             }
         }
@@ -308,6 +384,38 @@ impl<'a> Service<'a> {
             }));
     }
 
+    /// Adds the route of a router, or else keeps its requests from other routes.
+    fn add_route<'m>(
+        &self,
+        name: &str,
+        written: Options,
+        find: &dyn Fn(&str) -> Option<&'m Options>,
+        routes: &mut Routes,
+    ) -> Result<(), String> {
+        let (mut options, has_guard) = (written.clone(), has_guard(&written));
+        let requests = self.requests(&mut options).inspect_err(|_| {
+            if has_guard {
+                routes
+                    .refused
+                    .push(self.refuse_widely(written, Rule::parse));
+            }
+        })?;
+        let route = self
+            .complete()
+            .and_then(|()| self.route(name, requests.clone(), options, find));
+        let route = route.inspect_err(|_| routes.refused.push(self.refuse(requests, has_guard)))?;
+        routes.list.push(route);
+        Ok(())
+    }
+
+    /// An error if a tag that is not understood may belong to any of the routers.
+    fn complete(&self) -> Result<(), String> {
+        if self.labels.are_incomplete() {
+            return Err("it may need a tag that is not supported".to_string());
+        }
+        Ok(())
+    }
+
     /// The requests that a router is for.
     fn requests(&self, options: &mut Options) -> Result<Requests, String> {
         let text = options.take("rule");
@@ -318,15 +426,6 @@ impl<'a> Service<'a> {
             requests.priority = priority;
         }
         Ok(requests)
-    }
-
-    fn refuse(&self, requests: Requests) -> Refused {
-        Refused {
-            namespace: self.namespace().clone(),
-            service: self.name().to_string(),
-            rule: requests.rule,
-            priority: requests.priority,
-        }
     }
 
     fn route<'m>(
@@ -428,6 +527,15 @@ impl<'a> Service<'a> {
 fn take_tls(options: &mut Options) -> Result<Option<Vec<String>>, String> {
     let enabled = options.take_bool("tls")?;
     let all = options.take_all("tls.");
+    // `tls.options` is how clients are asked for certificates.
+    let is_known = |name: &str, value: &str| {
+        name == "certresolver"
+            || name.starts_with("domains[")
+            || (name, value) == ("options", "default")
+    };
+    if let Some((name, _)) = all.iter().find(|(name, value)| !is_known(name, value)) {
+        return Err(format!("the option tls.{name} is not supported"));
+    }
     let domains = all.iter().filter(|(name, _)| name.starts_with("domains["));
     let domains = domains.flat_map(|(_, names)| names.split(','));
     let domains = domains.map(|name| name.trim().to_ascii_lowercase());

@@ -11,6 +11,8 @@ use sha1::Sha1;
 const LETTERS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 /// How often the hash of Apache's MD5 is hashed again.
 const ROUNDS: usize = 1000;
+/// The highest cost of bcrypt: about a second for each password that anybody tries. Each step doubles it.
+const COST_MAX: u32 = 14;
 
 /// The hash of a password.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +31,16 @@ impl Hash {
             .iter()
             .any(|kind| text.starts_with(kind))
         {
-            return Ok(Self::Bcrypt(text));
+            let cost = text
+                .split('$')
+                .nth(2)
+                .and_then(|cost| cost.parse::<u32>().ok());
+            return match cost {
+                Some(..=COST_MAX) => Ok(Self::Bcrypt(text)),
+                _ => Err(format!(
+                    "the cost of a bcrypt hash must be at most {COST_MAX}"
+                )),
+            };
         }
         if let Some((salt, _)) = text
             .strip_prefix("$apr1$")
@@ -127,5 +138,15 @@ mod tests {
             assert!(!parsed.is_of(""), "{hash}");
         }
         Hash::parse("password").unwrap_err();
+    }
+
+    #[test]
+    fn the_cost_of_bcrypt_is_limited() {
+        let hash =
+            |cost| format!("$2y${cost}$abcdefghijklmnopqrstuughE8Ev8uGFaUgY2cNEySvxngrb/Jzdm");
+        Hash::parse(&hash("14")).unwrap();
+        for cost in ["15", "31", "+31", "$31", ""] {
+            Hash::parse(&hash(cost)).unwrap_err();
+        }
     }
 }

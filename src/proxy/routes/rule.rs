@@ -7,6 +7,8 @@ use std::net::IpAddr;
 use hyper::HeaderMap;
 use regex::Regex;
 
+use super::path::{NormalPath, spelling};
+use tumen_model::ingress_hosts::canonical;
 use tumen_model::text::address::IpRange;
 
 /// How deep parentheses and `!` may be nested.
@@ -15,10 +17,10 @@ const DEPTH_MAX: usize = 32;
 /// The parts of a request that rules look at.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// In small letters, without the port.
+    /// In small letters, without the port and a final dot.
     pub host: &'a str,
     pub method: &'a str,
-    pub path: &'a str,
+    pub path: &'a NormalPath,
     pub query: &'a str,
     pub headers: &'a HeaderMap,
     pub client: IpAddr,
@@ -53,6 +55,20 @@ impl Rule {
         Self::parse_with(text, tcp_matcher)
     }
 
+    /// A rule for all requests that a text may be meant for, which `parse` does not understand: only
+    /// the conditions that it understands are left.
+    pub(super) fn widest(text: &str, parse: fn(&str) -> Result<Self, String>) -> Self {
+        let negates_group = text
+            .split('!')
+            .skip(1)
+            .any(|rest| rest.trim_start().starts_with('('));
+        if negates_group {
+            return Self::All(Vec::new());
+        }
+        let all = |text: &str| Self::All(text.split("&&").flat_map(parse).collect());
+        Self::Any(text.split("||").map(all).collect())
+    }
+
     fn parse_with(text: &str, matcher: Matcher) -> Result<Self, String> {
         let mut parser = Parser {
             text,
@@ -68,12 +84,13 @@ impl Rule {
     }
 
     pub fn matches(&self, request: &Request<'_>) -> bool {
+        let asked = request.path.as_str();
         match self {
             Self::Host(hosts) => hosts.iter().any(|host| host == request.host),
             Self::HostRegexp(hosts) => hosts.iter().any(|host| host.is_match(request.host)),
-            Self::Path(paths) => paths.iter().any(|path| path == request.path),
-            Self::PathPrefix(paths) => paths.iter().any(|path| request.path.starts_with(path)),
-            Self::PathRegexp(paths) => paths.iter().any(|path| path.is_match(request.path)),
+            Self::Path(paths) => paths.iter().any(|path| path == asked),
+            Self::PathPrefix(paths) => paths.iter().any(|path| asked.starts_with(path)),
+            Self::PathRegexp(paths) => paths.iter().any(|path| path.is_match(asked)),
             Self::Method(methods) => methods.iter().any(|method| method == request.method),
             Self::Header(name, value) => {
                 let mut values = request.headers.get_all(name).iter();
@@ -248,10 +265,9 @@ fn matcher(name: &str, args: Vec<String>) -> Result<Rule, String> {
             .map(|text| regex(text))
             .collect::<Result<_, _>>()
     };
+    let paths = |args: &[String]| args.iter().map(|path| spelling(path)).collect();
     Ok(match name {
-        "Host" | "HostHeader" => {
-            Rule::Host(args.iter().map(|host| host.to_ascii_lowercase()).collect())
-        }
+        "Host" | "HostHeader" => Rule::Host(args.iter().map(|host| canonical(host)).collect()),
         "HostRegexp" => Rule::HostRegexp(regexes(&args)?),
         // Traefik 2 allows expressions in paths.
         "Path" | "PathPrefix" if args.iter().any(|path| path.contains('{')) => {
@@ -259,8 +275,8 @@ fn matcher(name: &str, args: Vec<String>) -> Result<Rule, String> {
             let whole = args.iter().map(|path| regex_of_template(path, end));
             Rule::PathRegexp(whole.collect::<Result<_, _>>()?)
         }
-        "Path" => Rule::Path(args),
-        "PathPrefix" => Rule::PathPrefix(args),
+        "Path" => Rule::Path(paths(&args)),
+        "PathPrefix" => Rule::PathPrefix(paths(&args)),
         "PathRegexp" => Rule::PathRegexp(regexes(&args)?),
         "Method" => Rule::Method(args.iter().map(|m| m.to_ascii_uppercase()).collect()),
         "Header" | "Headers" => {
@@ -347,7 +363,7 @@ mod tests {
         let request = Request {
             host,
             method: "GET",
-            path,
+            path: &NormalPath::parse(path).unwrap(),
             query,
             headers: &headers,
             client: IpAddr::from([10, 0, 0, 1]),

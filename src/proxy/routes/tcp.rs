@@ -9,6 +9,7 @@ use hyper::HeaderMap;
 
 use super::labels::Options;
 use super::middleware::Middleware;
+use super::path::NormalPath;
 use super::rule::{Request, Rule};
 use super::{Backend, MIDDLEWARES_MAX, PLAIN, Routes, SECURE, Service, add_middlewares, take_tls};
 use tumen_model::text::address::IpRange;
@@ -46,16 +47,12 @@ pub enum TlsMode {
 impl TcpRoute {
     /// Whether it takes connections to this port of an ingress.
     pub fn is_at(&self, entry: &EntryPoint) -> bool {
-        let names = |name: &String| match name.strip_prefix(':') {
-            Some(port) => port.parse() == Ok(entry.port),
-            None => *name == entry.name,
-        };
         let is_possible = match entry.name.as_str() {
             EntryPoint::HTTP => false,
             EntryPoint::HTTPS => self.tls != TlsMode::None,
             _ => true,
         };
-        is_possible && (self.entry_points.is_empty() || self.entry_points.iter().any(names))
+        is_possible && is_among(entry, &self.entry_points)
     }
 
     /// Whether its middlewares let a client connect.
@@ -75,27 +72,39 @@ impl Routes {
         client: IpAddr,
     ) -> Option<&Arc<TcpRoute>> {
         let wanted = Request {
-            host: host.unwrap_or_default(),
+            host: host.unwrap_or_default().trim_end_matches('.'),
             method: "",
-            path: "",
+            path: &NormalPath::default(),
             query: "",
             headers: &HeaderMap::new(),
             client,
         };
-        let here = self.tcp.iter().filter(|route| route.is_at(entry));
+        let serves = self.serving(wanted.host);
+        let here = self
+            .tcp
+            .iter()
+            .filter(|route| route.is_at(entry) && serves(&route.backend));
         let possible = here.filter(|route| host.is_some() || route.tls == TlsMode::None);
         let matching = possible.filter(|route| route.rule.matches(&wanted));
         let found = matching.min_by_key(|route| route.tls == TlsMode::None)?;
-        let mut secure = self.list.iter().filter(|route| route.secure);
+        let mut secure = self.http_for(wanted.host).filter(|route| route.secure);
         let is_http = entry.name == EntryPoint::HTTPS
             && secure.any(|route| route.rule.hosts().contains(&wanted.host));
-        (!is_http).then_some(found)
+        let is_refused = self.refused_tcp.iter().any(|refused| {
+            // Routes with TLS come before those without, whatever their priority.
+            (refused.priority >= found.priority || host.is_some() && found.tls == TlsMode::None)
+                && is_among(entry, &refused.entry_points)
+                && refused.closes(&found.backend, &wanted)
+        });
+        (!is_http && !is_refused).then_some(found)
     }
 
     /// Whether connections to a port may be routed by their TLS handshake.
     pub fn expects_tls(&self, entry: &EntryPoint) -> bool {
         let mut routes = self.tcp.iter();
+        let mut refused = self.refused_tcp.iter();
         entry.name == EntryPoint::HTTPS
+            || refused.any(|one| one.needs_host() && is_among(entry, &one.entry_points))
             || routes.any(|route| route.tls != TlsMode::None && route.is_at(entry))
     }
 
@@ -156,6 +165,15 @@ impl Service<'_> {
         };
         middlewares.into_iter().map(ranges).collect()
     }
+}
+
+/// Whether a router with these entry points is for a port.
+fn is_among(entry: &EntryPoint, entry_points: &[String]) -> bool {
+    let names = |name: &String| match name.strip_prefix(':') {
+        Some(port) => port.parse() == Ok(entry.port),
+        None => *name == entry.name,
+    };
+    entry_points.is_empty() || entry_points.iter().any(names)
 }
 
 /// The one spelling of the name of an entry point.

@@ -24,7 +24,7 @@ fn find(routes: &Routes, url: &str) -> String {
     let request = Request {
         host,
         method: "GET",
-        path,
+        path: &path::NormalPath::parse(path).unwrap(),
         query: "",
         headers: &headers,
         client: IpAddr::from([10, 0, 0, 9]),
@@ -36,6 +36,7 @@ fn find(routes: &Routes, url: &str) -> String {
         }
         Found::OnlySecure => "only https".to_string(),
         Found::Refused => "refused".to_string(),
+        Found::Ambiguous => "ambiguous".to_string(),
         Found::Nothing => "none".to_string(),
     }
 }
@@ -303,4 +304,154 @@ fn connections_are_routed_by_port_and_host() {
         Vec::from_iter(routes.certified_hosts()),
         ["*.example.org", "db.example"]
     );
+}
+
+#[test]
+fn a_guard_that_is_not_understood_closes_its_requests() {
+    let all = "traefik.http.routers.all.rule=Host(`a`) || Host(`b`)";
+    let admin = "rule=Host(`a`) && PathPrefix(`/admin`)";
+    let (open, closed) = ("all:10.0.0.1:8080", "refused");
+    // What happens to a/admin, a/ and b/.
+    for (options, expected) in [
+        ([admin, "tls.options=clientcert@file"], [closed, open, open]),
+        ([admin, "tls.clientauth=true"], [closed, open, open]),
+        ([admin, "middleware=auth"], [closed, open, open]),
+        (
+            ["rule=Host(`a`) && PathPrefx(`/admin`)", "middlewares=auth"],
+            [closed, closed, open],
+        ),
+        (
+            ["rule=Host(a) && Path(`/admin`)", "middlewares=auth"],
+            [closed, open, open],
+        ),
+        (
+            ["rule=Host(`a`) && Path(`/admin`", "middlewares=auth"],
+            [closed, closed, open],
+        ),
+        (
+            [
+                "rule=!(Hots(`b`) && Path(`/x`) && Path(`/`))",
+                "middlewares=auth",
+            ],
+            [closed; 3],
+        ),
+        (["rule=Hots(`a`)", "tls=true"], [open; 3]),
+    ] {
+        let tags = options.map(|option| format!("traefik.http.routers.admin.{option}"));
+        // The same server under another name.
+        let guarded = tagged("admin", "10.0.0.1", &[&tags[0], &tags[1]]);
+        let routes = Routes::new(&[tagged("web", "10.0.0.1", &[all]), guarded]);
+        let found = ["a/admin", "a/", "b/"].map(|url| find(&routes, &format!("https://{url}")));
+        assert_eq!(found, expected, "{options:?}");
+        assert_eq!(routes.problems.len(), 1);
+    }
+    let misspelled = "traefik.http.router.all.middlewares=auth";
+    let routes = Routes::new(&[tagged("web", "10.0.0.1", &[all, misspelled])]);
+    assert_eq!(find(&routes, "http://a/"), "none");
+}
+
+#[test]
+fn a_refused_router_closes_other_services_only_at_its_own_hosts() {
+    let all = tagged(
+        "web",
+        "10.0.0.1",
+        &["traefik.http.routers.all.rule=Path(`/`)"],
+    );
+    for (rule, namespace, expected) in [
+        ("Host(`shop`)", "default", "refused"),
+        ("Host(`shop`)", "other", "all:10.0.0.1:8080"),
+        ("HostRegexp(`.+`)", "default", "all:10.0.0.1:8080"),
+    ] {
+        let rule = format!("traefik.http.routers.a.rule={rule}");
+        let mut guarded = tagged(
+            "admin",
+            "10.0.0.2",
+            &[&rule, "traefik.http.routers.a.middlewares=auth@file"],
+        );
+        guarded.namespace = namespace.into();
+        let routes = Routes::new(&[all.clone(), guarded]);
+        assert_eq!(
+            find(&routes, "http://shop/"),
+            expected,
+            "{rule} {namespace}"
+        );
+    }
+}
+
+/// The name of the route for a connection with TLS.
+fn find_tcp<'r>(routes: &'r Routes, entry: &str, host: &str) -> Option<&'r str> {
+    let entry = EntryPoint {
+        name: entry.to_string(),
+        port: 1,
+    };
+    let found = routes.find_tcp(&entry, Some(host), IpAddr::from([10, 0, 0, 9]));
+    found.map(|route| route.name.as_str())
+}
+
+#[test]
+fn refused_connections_take_no_other_route_to_their_service() {
+    let tags = [
+        "traefik.tcp.routers.all.rule=HostSNI(`*`)",
+        "traefik.tcp.routers.all.entrypoints=db",
+        "traefik.tcp.routers.staff.rule=HostSNI(`staff`)",
+        "traefik.tcp.routers.staff.tls.options=clientcert@file",
+        "urlprefix-inside/ proto=tcp allow=ip:10.0.0.0/8",
+    ];
+    let routes = Routes::new(&[tagged("db", "10.0.0.1", &tags)]);
+    let found = ["staff", "inside", "other"].map(|host| find_tcp(&routes, "db", host));
+    assert_eq!(found, [None, None, Some("all")]);
+}
+
+#[test]
+fn no_other_namespace_gets_the_hosts_of_a_namespace() {
+    let owners = HostOwners::new([&tumen_model::namespace::NamespaceSpec {
+        name: "shop".into(),
+        ingress_hosts: vec!["*.shop.example".to_string()],
+        ..Default::default()
+    }]);
+    let own = [
+        "traefik.http.routers.own.rule=HostRegexp(`^www`)",
+        "urlprefix-db.shop.example/ proto=tcp",
+    ];
+    let own = ServiceRegistration {
+        namespace: "shop".into(),
+        ..tagged("web", "10.0.0.1", &own)
+    };
+    let other = [
+        "traefik.http.routers.named.rule=Host(`www.shop.example`, `db.shop.example`, `blog.example`)",
+        "traefik.http.routers.named.priority=9999",
+        "traefik.http.routers.named.tls.domains[0].main=*.example",
+        "traefik.http.routers.pattern.rule=HostRegexp(`shop.example$`)",
+        "traefik.http.routers.all.rule=PathPrefix(`/`)",
+        "urlprefix-*.shop.example/",
+        "traefik.tcp.routers.any.rule=HostSNIRegexp(`.*`)",
+        "traefik.tcp.routers.any.priority=9999",
+        "traefik.tcp.routers.any.tls.passthrough=true",
+    ];
+    let routes = Routes::with_owners(&[own, tagged("web", "10.0.0.2", &other)], owners);
+    for (url, expected) in [
+        ("https://www.shop.example/", "own:10.0.0.1:8080"),
+        ("http://www.shop.example/", "own:10.0.0.1:8080"),
+        ("http://unused.shop.example/", "none"),
+        ("https://blog.example/", "named:10.0.0.2:8080"),
+    ] {
+        assert_eq!(find(&routes, url), expected, "{url}");
+    }
+    for (host, expected) in [
+        ("www.shop.example", None),
+        ("www.shop.example.", None),
+        ("db.shop.example", Some("db.shop.example/")),
+        ("free.example", Some("any")),
+    ] {
+        assert_eq!(find_tcp(&routes, "websecure", host), expected, "{host}");
+    }
+    assert_eq!(Vec::from_iter(routes.certified_hosts()), ["blog.example"]);
+    let reasons: Vec<_> = routes
+        .problems
+        .iter()
+        .map(|one| one.reason.clone())
+        .collect();
+    let hosts = ["*.example", "db.shop.example", "www.shop.example"];
+    let reason = |host| format!("router named: {}", ingress_hosts::foreign(host));
+    assert_eq!(reasons, hosts.map(reason));
 }

@@ -9,7 +9,9 @@ use hyper::StatusCode;
 use hyper::header::CONTENT_TYPE;
 
 use super::{LOOPBACK, Proxy};
+use crate::forward::Inbound;
 use crate::http_server::{self, Client, host_of, text, without_port};
+use crate::routes::path::NormalPath;
 use crate::routes::{Backend, Protocol, Target};
 use tumen_env::telemetry::prometheus;
 use tumen_env::{Conn, TaskSet};
@@ -29,21 +31,20 @@ impl Proxy {
             let proxy = self.clone();
             async move {
                 let settings = &proxy.settings.current().settings;
-                let path = request.uri().path();
+                let host = host_of(&request).unwrap_or_else(|| LOOPBACK.to_string());
+                let request = match Inbound::new(request, host, Client::plain(from)) {
+                    Ok(request) => request,
+                    Err(error) => return error.into_response(),
+                };
+                let is_asked_for = |path| NormalPath::parse(path).as_ref() == Ok(request.path());
                 let mut exposed = settings.exposed.iter();
-                let exposed = exposed.find(|one| one.port == port && one.path == path);
+                let exposed = exposed.find(|one| one.port == port && is_asked_for(&one.path));
                 let Some(exposed) = exposed else {
                     return text(StatusCode::NOT_FOUND, "this path is not exposed\n");
                 };
                 let local = format!("{LOOPBACK}:{}", exposed.local_port);
                 let backend = backend(&settings.service, vec![local], exposed.http2);
-                let host = host_of(&request).unwrap_or_else(|| LOOPBACK.to_string());
-                let client = Client {
-                    addr: from,
-                    is_secure: false,
-                };
-                let response = proxy.forwarder.forward(&backend, request, &host, client);
-                response.await
+                proxy.forwarder.forward(&backend, request).await
             }
         };
         if let Err(error) = http_server::serve(&self.env, conn, tasks, respond).await {
@@ -70,13 +71,14 @@ impl Proxy {
                 let Some(at) = upstream_for(&current.settings.upstreams, first, &host) else {
                     return text(StatusCode::NOT_FOUND, "no service has this host\n");
                 };
-                let client = Client {
-                    addr: from,
-                    is_secure: false,
-                };
-                proxy.gateways[&at]
-                    .forward(&current.backends[at], request, &host, client)
-                    .await
+                match Inbound::new(request, host, Client::plain(from)) {
+                    Ok(request) => {
+                        proxy.gateways[&at]
+                            .forward(&current.backends[at], request)
+                            .await
+                    }
+                    Err(error) => error.into_response(),
+                }
             }
         };
         if let Err(error) = http_server::serve(&self.env, conn, tasks, respond).await {
@@ -103,8 +105,9 @@ fn upstream_for(upstreams: &[UpstreamSettings], first: usize, host: &str) -> Opt
         .enumerate()
         .filter(|(_, one)| one.bind == upstreams[first].bind);
     let patterns = here.flat_map(|(at, one)| one.hosts.iter().map(move |pattern| (at, pattern)));
-    let matching =
-        patterns.filter(|(_, pattern)| glob(pattern, host) || glob(pattern, without_port(host)));
+    let matching = patterns.filter(|(_, pattern)| {
+        glob(pattern, host) || glob(pattern, without_port(host).trim_end_matches('.'))
+    });
     Some(
         matching
             .max_by_key(|(_, pattern)| (!pattern.contains('*'), pattern.len()))?

@@ -33,6 +33,7 @@ use self::upstream::Upstream;
 use super::balance::Balancer;
 use super::connector::Direct;
 use super::forward::Forwarder;
+use super::gate::{ConnLimits, Gate};
 use tumen_env::telemetry::log::{Format, Level};
 use tumen_env::tls::{self, Certificate, Secured};
 use tumen_env::{Conn, Env, Listener, TaskSet, real, timeout};
@@ -40,8 +41,8 @@ use tumen_model::job::connect::MeshService;
 
 /// How long one attempt to connect may take, and the start of TLS.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
-/// How long to wait after a connection could not be accepted: there are too many open files.
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// How many connections a port has at once.
+const CONNS_MAX: u32 = 32_768;
 /// Where the servers of the group listen for their proxy.
 const LOOPBACK: &str = "127.0.0.1";
 /// The size of the buffer for each direction of a connection: a record of TLS.
@@ -196,8 +197,9 @@ fn start(env: &Env, settings: SettingsFile, listeners: Listeners, tasks: &TaskSe
     });
     for (purpose, listener) in listeners.0 {
         let (proxy, set) = (proxy.clone(), tasks.clone());
+        let gate = Gate::new(env, listener, ConnLimits::of(CONNS_MAX));
         tasks.spawn("listener", async move {
-            proxy.accept(&*listener, purpose, &set).await;
+            proxy.accept(&gate, purpose, &set).await;
         });
     }
 }
@@ -214,17 +216,9 @@ struct Proxy {
 }
 
 impl Proxy {
-    async fn accept(self: &Arc<Self>, listener: &dyn Listener, purpose: Purpose, tasks: &TaskSet) {
+    async fn accept(self: &Arc<Self>, gate: &Gate, purpose: Purpose, tasks: &TaskSet) {
         let token = tasks.token();
-        while let Some(accepted) = token.run_until_cancelled(listener.accept()).await {
-            let (conn, from) = match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    tracing::warn!(target: "connect_proxy", %error, "could not accept a connection");
-                    self.env.clock.sleep(ACCEPT_RETRY).await;
-                    continue;
-                }
-            };
+        while let Some((conn, from)) = token.run_until_cancelled(gate.accept()).await {
             let (proxy, set) = (self.clone(), tasks.clone());
             tasks.spawn("connection", async move {
                 let serve = async {

@@ -265,5 +265,7 @@ async fn exposed_paths_need_no_certificate() {
     };
     assert!(get("/health").await.ends_with("\r\n\r\nup"));
     assert!(get("/").await.starts_with("HTTP/1.1 404"));
+    assert!(get("/x/..//%68ealth").await.ends_with("\r\n\r\nup"));
+    assert!(get("/health/../admin").await.starts_with("HTTP/1.1 404"));
     world.tasks.shutdown().await;
 }

@@ -8,8 +8,9 @@ use super::format::or_dash;
 use super::service::service_link;
 use super::{Column, Source, Table, number, text};
 use tumen_env::tls;
+use tumen_model::ingress_hosts::HostOwners;
 use tumen_model::traffic::{EntryPoint, RouteId};
-use tumen_model::{Namespace, Timestamp};
+use tumen_model::{Namespace, ServiceRegistration, Timestamp};
 use tumen_proxy::routes::certificate::{self, HostCertificate};
 use tumen_proxy::routes::rule::Rule;
 use tumen_proxy::routes::tcp::TlsMode;
@@ -40,9 +41,13 @@ struct Row<'a> {
 /// What the tags of the services that are `shown` mean for requests from outside, if anything.
 pub(super) async fn routes(
     source: &Source,
-    mut routes: Routes,
+    services: &[ServiceRegistration],
     shown: impl Fn(&Namespace, &str) -> bool,
 ) -> Markup {
+    // Older servers have no namespaces.
+    let namespaces = source.read(read::namespaces()).await;
+    let owners = HostOwners::new(&namespaces.map(|reply| reply.value).unwrap_or_default());
+    let mut routes = Routes::with_owners(services, owners);
     routes
         .list
         .retain(|route| shown(&route.backend.namespace, &route.backend.service));

@@ -16,7 +16,6 @@ use tumen_model::job::connect::MeshService;
 use tumen_model::text::address::join_host_port;
 use tumen_model::traffic::{Direction, PeerCounts};
 use tumen_model::{JobKey, Namespace, ServiceRegistration};
-use tumen_proxy::routes::Routes;
 use tumen_rpc::{NodeRequest, NodeResponse, read};
 
 /// A link to the page of a service.
@@ -31,10 +30,7 @@ pub(super) fn service_link(namespace: &str, name: &str) -> Markup {
 pub(crate) async fn services(source: &Source, request: &PageRequest) -> Result<View, PageError> {
     let mut all = source.read(read::services(None)).await?.value;
     all.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
-    let routed = routes(source, Routes::new(&all), |namespace, _| {
-        is_chosen(request, namespace)
-    })
-    .await;
+    let routed = routes(source, &all, |namespace, _| is_chosen(request, namespace)).await;
     let head = html! {
         h1 { "Services " span.count { (all.len()) } }
         (filter("/ui/services", request, &[], all.iter().map(|s| &s.namespace)))
@@ -61,7 +57,7 @@ pub(crate) async fn service(
         .read(read::services(Some(namespace.clone())))
         .await?
         .value;
-    let routed = routes(source, Routes::new(&all), |_, service| service == name).await;
+    let routed = routes(source, &all, |_, service| service == name).await;
     all.retain(|service| service.name == name);
     if all.is_empty() {
         return Err(PageError::NotFound(format!(

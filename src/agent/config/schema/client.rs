@@ -353,6 +353,22 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
         ),
     ),
     (
+        "client.ingress.max_conns",
+        Supported("How many connections each port has at once; others wait. Default `10000`."),
+    ),
+    (
+        "client.ingress.max_conns_per_client",
+        Supported(
+            "How many of them one address may have; `0`: all. Default: 100, and more while less than 80 % of `max_conns` are taken in that way.",
+        ),
+    ),
+    (
+        "client.ingress.trusted_proxies",
+        Supported(
+            "The addresses or ranges of load balancers in front of the ingress. Their `X-Forwarded-*` headers are passed on, and they have no limit per address.",
+        ),
+    ),
+    (
         "client.ingress.backend_ca_file",
         Supported("The CAs of instances that speak HTTPS. Default: those that the machine trusts."),
     ),

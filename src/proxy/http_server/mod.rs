@@ -1,5 +1,7 @@
 //! Serves the requests of a connection.
 
+mod patience;
+
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,6 +9,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use futures_util::FutureExt;
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::HOST;
 use hyper::service::service_fn;
@@ -14,10 +17,13 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 
-use tumen_env::{Conn, Env, TaskSet, timeout, tls};
+#[cfg(test)]
+pub(crate) use self::patience::SEND_MAX;
+use self::patience::{Activity, TimedWrites};
+use tumen_env::{Conn, Env, TaskSet, timeout};
 
 /// How long a client may be silent between two requests, or take to send the header of one. With HTTP/2
-/// it is asked then whether it is still there.
+/// and a request in progress, it is asked then whether it is still there.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(60);
 /// How long requests in progress may take when the agent ends.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
@@ -27,6 +33,19 @@ const DRAIN_MAX: Duration = Duration::from_secs(5);
 pub(super) struct Client {
     pub(super) addr: SocketAddr,
     pub(super) is_secure: bool,
+    /// Whether it is a proxy whose headers about its own client are believed.
+    pub(super) is_trusted: bool,
+}
+
+impl Client {
+    /// Anybody, without TLS.
+    pub(super) fn plain(addr: SocketAddr) -> Self {
+        Self {
+            addr,
+            is_secure: false,
+            is_trusted: false,
+        }
+    }
 }
 
 /// Responds to requests with HTTP/1.1 or HTTP/2, until the connection or `tasks` end.
@@ -39,13 +58,17 @@ pub(super) async fn serve<F>(
 where
     F: Future<Output = Response<Body>> + Send + 'static,
 {
-    let service = service_fn(|request| respond(request).map(Ok::<_, Infallible>));
-    // The choice between the versions has no timeout of its own.
-    let first = timeout(&*env.clock, IDLE_MAX, tls::first_byte(conn));
-    let first = tasks.token().run_until_cancelled(first).await;
-    let Some(Ok(Ok((Some(_), conn)))) = first else {
-        return Ok(());
-    };
+    let activity = Activity::new(&env.clock);
+    let service = service_fn(|request: Request<Incoming>| {
+        let in_progress = activity.begin(request.version());
+        respond(request).map(|response| {
+            Ok::<_, Infallible>(match in_progress {
+                Some(in_progress) => response.map(|body| holding(body, in_progress)),
+                None => response,
+            })
+        })
+    });
+    let conn = TimedWrites::new(&env.clock, conn);
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
@@ -63,11 +86,28 @@ where
         biased;
         () = token.cancelled() => {}
         served = serving.as_mut() => return served,
+        () = activity.until_idle() => {}
+    }
+    if !activity.has_begun() {
+        return Ok(());
     }
     serving.as_mut().graceful_shutdown();
+    // A slow client may not have the end of its last response yet.
+    let rest = timeout(&*env.clock, IDLE_MAX, serving.as_mut());
+    if let Some(served) = token.run_until_cancelled(rest).await {
+        return served.unwrap_or(Ok(()));
+    }
     timeout(&*env.clock, DRAIN_MAX, serving)
         .await
         .unwrap_or(Ok(()))
+}
+
+/// A body that keeps a value until it is sent or abandoned.
+fn holding(body: Body, value: impl Send + 'static) -> Body {
+    Body::new(body.map_err(move |error| {
+        let _held = &value;
+        error
+    }))
 }
 
 /// The host that a request asks for, with its port if it names one, in small letters.
