@@ -3,7 +3,6 @@
 use std::io::{BufRead, IsTerminal, Read as _, Write};
 use std::rc::Rc;
 
-use anstream::adapter::strip_str;
 use anstream::stream::RawStream;
 use anstream::{AutoStream, ColorChoice};
 use jiff::tz::TimeZone;
@@ -14,6 +13,7 @@ use super::error::{CommandError, CommandResult};
 use super::format;
 use super::http_client::Client;
 use super::json::FormatFlags;
+use super::style;
 use tumen_model::text::decode_text;
 
 /// Looks up an environment variable.
@@ -44,8 +44,9 @@ impl Out {
         Self::new(Box::new(stream.into_inner()), colours)
     }
 
-    /// Writes bytes as they are, and flushes.
-    pub fn write(&mut self, bytes: &[u8]) {
+    /// Writes bytes as they are, and flushes: only for what the user has asked for byte by byte, such
+    /// as a file, and for the program's own sequences.
+    pub fn write_raw(&mut self, bytes: &[u8]) {
         if self.failed.is_none() {
             let done = self
                 .inner
@@ -55,19 +56,14 @@ impl Out {
         }
     }
 
-    /// The text, without escape sequences if colours are disabled.
-    pub fn styled(&self, text: &str) -> String {
-        if self.colours {
-            text.to_owned()
-        } else {
-            strip_str(text).to_string()
-        }
+    /// Writes text, without the control characters that are no [styles](style).
+    pub fn print(&mut self, text: &str) {
+        self.write_raw(style::printable(text, self.colours).as_bytes());
     }
 
     /// Writes text and a newline.
     pub fn println(&mut self, text: impl AsRef<str>) {
-        let line = format!("{}\n", self.styled(text.as_ref()));
-        self.write(line.as_bytes());
+        self.print(&format!("{}\n", text.as_ref()));
     }
 }
 
@@ -176,7 +172,7 @@ impl Ctx {
 
     /// Prompts the user; returns the answer.
     pub fn ask(&mut self, question: &str) -> Result<String, CommandError> {
-        self.out.write(format!("{question} ").as_bytes());
+        self.out.print(&format!("{question} "));
         let mut answer = String::new();
         let read = self.input.read_line(&mut answer);
         match read {
@@ -202,11 +198,24 @@ mod tests {
     fn colours_are_removed_from_lines_but_not_from_bytes() {
         let mut file = tempfile::tempfile().unwrap();
         let mut out = Out::stream(file.try_clone().unwrap(), ColorChoice::Never);
-        out.write(b"\0\x1b[1m\xff\r");
+        out.write_raw(b"\0\x1b[1m\xff\r");
         out.println("\x1b[1mhead\x1b[0m");
         let mut written = Vec::new();
         file.rewind().unwrap();
         file.read_to_end(&mut written).unwrap();
         assert_eq!(written, b"\0\x1b[1m\xff\rhead\n");
+    }
+
+    #[test]
+    fn escape_sequences_in_names_do_not_reach_a_terminal() {
+        let page = crate::tests::Page::default();
+        let mut table = crate::output::table(["ID", "Status"]);
+        table.row(["web\x1b]0;title\x07\x1b[2J", "dead\rrunning"]);
+        let section = crate::output::section("Jobs", &table.render());
+        Out::new(Box::new(page.clone()), true).println(section);
+        assert_eq!(
+            page.text(),
+            "\n\x1b[1mJobs\x1b[0m\nID   Status\nweb  deadrunning\n"
+        );
     }
 }

@@ -2,14 +2,15 @@
 
 use super::context::Ctx;
 use super::http_client::Client;
+use super::style::paint;
 
 /// Prints the URL of a page, unless the environment or the agent disables hints.
 pub fn show(ctx: &mut Ctx, client: &Client, what: &str, path: &str) {
     if enabled(ctx, client) {
         let url = format!("{}{path}", client.config.url());
-        ctx.err.println(format!(
-            "\n\n\x1b[1m\x1b[35m==> {what} in the Web UI:\x1b[0m \x1b[34m{url}\x1b[0m"
-        ));
+        let title = paint("1;35", &format!("==> {what} in the Web UI:"));
+        ctx.err
+            .println(format!("\n\n{title} {}", paint("34", &url)));
     }
 }
 

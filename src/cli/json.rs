@@ -48,5 +48,29 @@ pub fn pretty(data: &impl Serialize) -> String {
     let mut to = serde_json::Serializer::with_formatter(&mut out, formatter);
     data.serialize(&mut to)
         .expect("the API's types have text keys");
-    String::from_utf8(out).expect("JSON is UTF-8")
+    escape_controls(&String::from_utf8(out).expect("JSON is UTF-8"))
+}
+
+/// Escapes the control characters that JSON permits in strings, which would not be printed.
+pub fn escape_controls(json: &str) -> String {
+    let mut out = String::with_capacity(json.len());
+    for c in json.chars() {
+        match c {
+            '\x7f'..='\u{9f}' => out.push_str(&format!("\\u{:04x}", u32::from(c))),
+            c => out.push(c),
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn printed_json_keeps_every_character() {
+        let value = Value::from("\x1b[2J\r\x7f\u{9b}é");
+        let printed = crate::style::plain(&pretty(&value));
+        assert_eq!(serde_json::from_str::<Value>(&printed).unwrap(), value);
+    }
 }

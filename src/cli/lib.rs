@@ -25,9 +25,11 @@ mod json;
 mod lookup;
 mod monitor;
 mod output;
+mod private_file;
 mod raw_mode;
 mod show;
 mod spec_file;
+mod style;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -70,7 +72,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     let code = match (ctx.env)(completion::VARIABLE) {
         Some(shell) if words.first().is_some_and(|word| word == "--") => {
             let candidates = completion::candidates_for(&shell, &ctx.env, &words[1..]);
-            ctx.out.write(candidates.as_bytes());
+            ctx.out.print(&candidates);
             OK
         }
         _ => execute(&mut ctx, &words),

@@ -6,6 +6,8 @@
 
 use unicode_width::UnicodeWidthStr as _;
 
+use super::style::{paint, plain};
+
 /// The text of an empty cell.
 const NONE: &str = "<none>";
 /// The text between two columns.
@@ -61,7 +63,7 @@ fn columns(rows: &[Vec<String>], gap: &str, bare: bool) -> String {
         if cell.is_empty() && !bare {
             NONE.to_owned()
         } else {
-            cell.to_owned()
+            plain(cell)
         }
     };
     let width = |column: usize| {
@@ -120,12 +122,12 @@ impl Pairs {
 
 /// Bold text.
 pub fn bold(text: &str) -> String {
-    format!("\x1b[1m{text}\x1b[0m")
+    paint("1", text)
 }
 
 /// Bold yellow text, for warnings.
 pub fn warning(text: &str) -> String {
-    format!("\x1b[1m\x1b[33m{text}\x1b[0m")
+    paint("1;33", text)
 }
 
 /// A section: an empty line, a bold title and the body.

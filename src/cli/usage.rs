@@ -6,6 +6,7 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::error::CommandError;
+use crate::style;
 use tumen_model::closest_match;
 
 /// The width of help texts.
@@ -99,7 +100,7 @@ pub fn help(command: &Command, name: &str) -> String {
         .lines()
         .map(one_dash)
         .collect();
-    lines.join("\n")
+    style::own(&lines.join("\n"))
 }
 
 /// Converts the flags in a line of clap's help to Nomad's style.

@@ -38,7 +38,7 @@ enum Shell {
 pub fn completion(ctx: &mut Ctx, args: &CompletionArgs) -> CommandResult {
     let program = program()?;
     let script = args.shell.script(&program.to_string_lossy());
-    ctx.out.write(script.as_bytes());
+    ctx.out.write_raw(script.as_bytes());
     Ok(OK)
 }
 

@@ -174,9 +174,8 @@ fn addresses(demo: &Demo, instances: &[Instance]) -> String {
         let Instance {
             name, node, url, ..
         } = instance;
-        text.push_str(&format!(
-            "\n  {label:<9} \x1b[1m{url}\x1b[0m  {name} on {node}"
-        ));
+        let url = output::bold(url);
+        text.push_str(&format!("\n  {label:<9} {url}  {name} on {node}"));
     }
     text.push_str(&format!("\n  cluster   {server}/ui/"));
     text.push_str(&format!("\n  commands  export NOMAD_ADDR={server}\n"));

@@ -90,7 +90,7 @@ fn format_one(
             .map_err(|e| CommandError::new(format!("Error writing {}: {e}", source.name)))?;
     }
     if !actions.list && !actions.write {
-        ctx.out.write(formatted.as_bytes());
+        ctx.out.write_raw(formatted.as_bytes());
     }
     Ok(changed)
 }

@@ -95,7 +95,7 @@ pub fn monitor(ctx: &mut Ctx, args: &MonitorArgs) -> CommandResult {
     let call = (args.agent.get(&client, "/v1/agent/monitor"))
         .query("log_level", &args.log_level)
         .query("log_json", args.json);
-    call.copy_to(&mut ctx.out).map_err(|error| {
+    call.print_to(&mut ctx.out).map_err(|error| {
         CommandError::new(format!(
             "==> Error starting monitor: {error}\n==> For additional help try 'tumen monitor -help'"
         ))
@@ -110,7 +110,7 @@ fn export(ctx: &mut Ctx, args: &ExportArgs) -> CommandResult {
         .query("follow", args.follow)
         .query_opt("service_name", args.service_name.as_ref())
         .query_opt("logs_since", args.logs_since.as_ref());
-    let copied = call.copy_to(&mut ctx.out);
+    let copied = call.print_to(&mut ctx.out);
     copied.context("Error exporting the log")?;
     Ok(OK)
 }

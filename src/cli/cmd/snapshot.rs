@@ -1,7 +1,6 @@
 //! `operator snapshot …`
 
-use std::fs::File;
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -12,6 +11,7 @@ use crate::context::Ctx;
 use crate::error::{CommandError, CommandResult, ErrorContext, OK};
 use crate::http_client::Client;
 use crate::output::{Pairs, table, warning};
+use crate::private_file;
 use crate::{format, json};
 use tumen_agent::offline;
 use tumen_dto::variable::RootKeyMeta;
@@ -119,18 +119,9 @@ fn save(ctx: &mut Ctx, args: &SaveArgs) -> CommandResult {
     Ok(OK)
 }
 
-/// Writes a file completely or not at all. One that is replaced keeps its permissions.
 fn write(name: &str, content: &[u8]) -> Result<(), CommandError> {
-    let temporary = format!("{name}.unfinished");
-    let write = || {
-        let mut file = File::create(&temporary)?;
-        if let Ok(old) = std::fs::metadata(name) {
-            file.set_permissions(old.permissions())?;
-        }
-        file.write_all(content)?;
-        std::fs::rename(&temporary, name)
-    };
-    write().map_err(|error| CommandError::new(format!("Error writing `{name}`: {error}")))
+    private_file::replace(name, content)
+        .map_err(|error| CommandError::new(format!("Error writing `{name}`: {error}")))
 }
 
 fn redacted(file: &[u8]) -> Result<Vec<u8>, CommandError> {

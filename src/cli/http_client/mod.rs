@@ -130,7 +130,7 @@ impl Stream {
         while out.failed.is_none()
             && let Some(piece) = self.next().await?
         {
-            out.write(&piece);
+            out.write_raw(&piece);
         }
         Ok(())
     }
@@ -324,6 +324,26 @@ impl Call<'_> {
     pub fn copy_to(self, out: &mut Out) -> Result<(), ApiError> {
         let client = self.client;
         client.block_on(async { self.stream().await?.copy_to(out).await })
+    }
+
+    /// Like [`Self::copy_to`] for a log: prints each line as text.
+    pub fn print_to(self, out: &mut Out) -> Result<(), ApiError> {
+        let client = self.client;
+        let mut pending = Vec::new();
+        let printed = client.block_on(async {
+            let mut body = self.stream().await?;
+            while out.failed.is_none()
+                && let Some(piece) = body.next().await?
+            {
+                let end = piece.iter().rposition(|byte| *byte == b'\n');
+                let end = end.map_or(0, |at| pending.len() + at + 1);
+                pending.extend_from_slice(&piece);
+                out.print(&String::from_utf8_lossy(pending.drain(..end).as_slice()));
+            }
+            Ok(())
+        });
+        out.print(&String::from_utf8_lossy(&pending));
+        printed
     }
 
     /// Sends the request; returns the response without waiting for its body.

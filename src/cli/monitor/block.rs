@@ -3,6 +3,7 @@
 use unicode_width::UnicodeWidthStr as _;
 
 use crate::context::Ctx;
+use crate::style;
 
 /// A block of text that is redrawn in place.
 #[derive(Default)]
@@ -20,8 +21,8 @@ impl Block {
             lines => format!("\x1b[{}A\r\x1b[J", lines - 1),
         };
         self.drawn = rows(page, width());
-        let page = ctx.out.styled(page);
-        ctx.out.write(format!("{erase}{page}").as_bytes());
+        ctx.out.write_raw(erase.as_bytes());
+        ctx.out.print(page);
     }
 }
 
@@ -37,10 +38,7 @@ fn width() -> usize {
 
 /// The number of rows of a page on a terminal of the given width.
 fn rows(page: &str, width: usize) -> usize {
-    let visible = |line: &str| {
-        let plain = anstream::adapter::strip_str(line).to_string();
-        plain.width()
-    };
+    let visible = |line: &str| style::plain(line).width();
     page.split('\n')
         .map(|l| visible(l).div_ceil(width).max(1))
         .sum()

@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use super::context::Ctx;
 use super::error::{CommandError, CommandResult, ErrorContext, OK};
 use super::http_client::{ApiError, Call, Client};
+use crate::output::bold;
 use eval::{EvalProgress, Finished, Line};
 pub use job_end::job_end;
 pub use regions::regions;
@@ -47,7 +48,7 @@ pub struct MonitorFlags {
 pub fn print(ctx: &mut Ctx, line: &Line) {
     let now = ctx.time(ctx.now());
     match line {
-        Line::Step(text) => ctx.println(format!("\x1b[1m==> {now}: {text}\x1b[0m")),
+        Line::Step(text) => ctx.println(bold(&format!("==> {now}: {text}"))),
         Line::Detail(text) => ctx.println(format!("    {now}: {text}")),
         Line::More(text) => ctx.println(format!("    {text}")),
     }

@@ -4,18 +4,15 @@
 //! padded to the longest among them, and values start in one column.
 
 use crate::format::quoted;
+use crate::output::bold;
+use crate::style::paint;
 use tumen_dto::diff::{FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff};
 
 /// The diff; blocks of unchanged or new parts only when `verbose`. Ends without a newline.
 pub fn render(diff: &JobDiff, verbose: bool) -> String {
     let mut page = Page::default();
     let mark = Mark::of(&diff.kind);
-    page.line(
-        0,
-        mark,
-        0,
-        &format!("\x1b[1mJob: {}\x1b[0m", quoted(&diff.id)),
-    );
+    page.line(0, mark, 0, &bold(&format!("Job: {}", quoted(&diff.id))));
     let kinds =
         kinds(&diff.fields, &diff.objects).chain(diff.task_groups.iter().map(|g| g.kind.as_str()));
     let widest = widest(kinds);
@@ -58,12 +55,12 @@ impl Mark {
         }
     }
 
-    fn text(self) -> &'static str {
+    fn text(self) -> String {
         match self {
-            Self::None => "",
-            Self::Added => "\x1b[32m+\x1b[0m ",
-            Self::Deleted => "\x1b[31m-\x1b[0m ",
-            Self::Edited => "\x1b[93m+/-\x1b[0m ",
+            Self::None => String::new(),
+            Self::Added => paint("32", "+") + " ",
+            Self::Deleted => paint("31", "-") + " ",
+            Self::Edited => paint("93", "+/-") + " ",
         }
     }
 }
@@ -95,7 +92,7 @@ impl Page {
         } else {
             format!(" ({})", updates.join(", "))
         };
-        let title = format!("\x1b[1mTask Group: {}\x1b[0m{suffix}", quoted(&group.name));
+        let title = bold(&format!("Task Group: {}", quoted(&group.name))) + &suffix;
         self.line(0, mark, pad, &title);
         let kinds =
             kinds(&group.fields, &group.objects).chain(group.tasks.iter().map(|t| t.kind.as_str()));
@@ -112,7 +109,7 @@ impl Page {
         let mark = Mark::of(&task.kind);
         let pad = widest_sibling - mark.width();
         let note = annotations(&task.annotations);
-        let title = format!("\x1b[1mTask: {}\x1b[0m{note}", quoted(&task.name));
+        let title = bold(&format!("Task: {}", quoted(&task.name))) + &note;
         self.line(indent, mark, pad, &title);
         let brief = matches!(mark, Mark::Added | Mark::Deleted) && !verbose;
         if mark == Mark::None || brief {
@@ -183,5 +180,5 @@ fn coloured(kind: &str, text: &str) -> String {
         "create/destroy update" => "33",
         _ => return text.to_owned(),
     };
-    format!("\x1b[{colour}m{text}\x1b[0m")
+    paint(colour, text)
 }

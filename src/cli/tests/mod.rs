@@ -295,7 +295,7 @@ fn diffs_match_the_golden_file() {
             continue;
         };
         let text = show::diff::render(&diff, true);
-        let text = anstream::adapter::strip_str(&text);
+        let text = crate::style::plain(&text);
         actual.push_str(&format!("### {target} {at}\n{text}\n\n"));
     }
     let path = tumen_test_support::root().join("src/cli/tests/golden/diffs.txt");

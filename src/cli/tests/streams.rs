@@ -64,6 +64,16 @@ fn a_download_is_written_while_it_is_received() {
 }
 
 #[test]
+fn the_log_of_an_agent_is_printed_without_escape_sequences() {
+    let (address, served) = agent(|mut stream| stream.write_all(b"job=a\x1b[2Jb\nlast").unwrap());
+    let page = super::Page::default();
+    let mut ctx = context(&address, page.clone());
+    assert_eq!(execute(&mut ctx, &words("monitor")), 0);
+    assert_eq!(page.text(), "job=ab\nlast");
+    served.join().unwrap();
+}
+
+#[test]
 fn a_stream_is_closed_if_standard_output_is_closed() {
     let (address, served) = agent(|mut stream| {
         stream.write_all(b"a line\n").unwrap();

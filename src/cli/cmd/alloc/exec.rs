@@ -251,10 +251,10 @@ fn received(ctx: &mut Ctx, message: Message) -> Result<Event, String> {
     let output: ExecOutput =
         serde_json::from_str(&text).map_err(|e| format!("could not decode a message: {e}"))?;
     if let Some(stdout) = output.stdout {
-        ctx.out.write(&stdout.data);
+        ctx.out.write_raw(&stdout.data);
     }
     if let Some(stderr) = output.stderr {
-        ctx.err.write(&stderr.data);
+        ctx.err.write_raw(&stderr.data);
     }
     if output.exited {
         let code = output.result.unwrap_or_default().exit_code;

@@ -120,7 +120,7 @@ fn print_file(ctx: &mut Ctx, args: &FsArgs, client: &Client, alloc: &Allocation)
                     }
                     None => &frame.data,
                 };
-                out.write(data);
+                out.write_raw(data);
             } else {
                 text.extend_from_slice(&frame.data);
             }
@@ -128,7 +128,7 @@ fn print_file(ctx: &mut Ctx, args: &FsArgs, client: &Client, alloc: &Allocation)
         });
         frames::ended(client.block_on(work)).map_err(without_context)?;
         ctx.out
-            .write(lines.map_or(text.as_slice(), |n| last_lines(&text, n)));
+            .write_raw(lines.map_or(text.as_slice(), |n| last_lines(&text, n)));
         return Ok(OK);
     }
     get("cat").copy_to(&mut ctx.out).map_err(without_context)?;

@@ -155,7 +155,7 @@ impl<'a> Source<'a> {
             let mut first = self.tail.and_then(|t| t.lines);
             let work = frames::read(self.call(kind, false), |frame| {
                 if !frame.data.is_empty() {
-                    out.write(truncate_first(&frame.data, &mut first));
+                    out.write_raw(truncate_first(&frame.data, &mut first));
                 }
                 out.failed.is_none()
             });
@@ -166,7 +166,7 @@ impl<'a> Source<'a> {
         match self.tail.and_then(|t| t.lines) {
             Some(lines) => {
                 let response = call.send().map_err(failed)?;
-                out.write(last_lines(&response.body, lines));
+                out.write_raw(last_lines(&response.body, lines));
             }
             None => call.copy_to(out).map_err(failed)?,
         }
@@ -180,11 +180,11 @@ impl<'a> Source<'a> {
         );
         let (out, err) = (&mut ctx.out, &mut ctx.err);
         let stdout = frames::read(self.call("stdout", false), |frame| {
-            out.write(truncate_first(&frame.data, &mut first_out));
+            out.write_raw(truncate_first(&frame.data, &mut first_out));
             out.failed.is_none()
         });
         let stderr = frames::read(self.call("stderr", false), |frame| {
-            err.write(truncate_first(&frame.data, &mut first_err));
+            err.write_raw(truncate_first(&frame.data, &mut first_err));
             err.failed.is_none()
         });
         let done = self

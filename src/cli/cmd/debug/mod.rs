@@ -2,9 +2,9 @@
 
 mod agents;
 
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{DirBuilder, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use crate::api_config::GeneralFlags;
 use crate::context::Ctx;
 use crate::error::{CommandError, CommandResult, ErrorContext, OK};
 use crate::http_client::{ApiError, Client, Response, Stream};
+use crate::private_file;
 use crate::values;
 use agents::{Agent, AgentFlags};
 use tumen_env::files::archive::pack_files;
@@ -241,12 +242,7 @@ impl Output {
             return Ok(Self::Directory(dir));
         }
         let path = PathBuf::from(format!("{name}.tar.gz"));
-        let mut options = OpenOptions::new();
-        let file = options
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&path)?;
+        let file = private_file::create(&path)?;
         Ok(Self::Archive(path, file))
     }
 
@@ -256,7 +252,7 @@ impl Output {
                 for (file, content) in files {
                     let path = dir.join(file);
                     std::fs::create_dir_all(path.parent().unwrap_or(&dir))?;
-                    std::fs::write(path, content)?;
+                    private_file::replace(path, content)?;
                 }
                 Ok(dir)
             }

@@ -9,6 +9,7 @@ use crate::http_client::{Client, escape};
 use crate::jobfile::{self, JobFile, JobFileFlags};
 use crate::output::{bold, table};
 use crate::show::{diff, metrics};
+use crate::style::paint;
 use crate::{format, json, template};
 use tumen_dto::alloc::AllocListStub;
 use tumen_dto::jobs::{DesiredUpdates, JobPlanRequest, JobPlanResponse};
@@ -141,15 +142,16 @@ fn exit_code(plan: &JobPlanResponse) -> u8 {
 fn placements(ctx: &Ctx, plan: &JobPlanResponse, system: bool) -> String {
     let mut lines = vec![bold("Scheduler dry-run:")];
     if plan.failed_tg_allocs.is_empty() {
-        lines.push("\x1b[1m\x1b[32m- All tasks successfully allocated.\x1b[0m".to_owned());
+        lines.push(paint("1;32", "- All tasks successfully allocated."));
     } else {
         let what = if system {
             "allocations on all nodes"
         } else {
             "all allocations"
         };
-        lines.push(format!(
-            "\x1b[1m\x1b[33m- WARNING: Failed to place {what}.\x1b[0m"
+        lines.push(paint(
+            "1;33",
+            &format!("- WARNING: Failed to place {what}."),
         ));
         for (group, metric) in &plan.failed_tg_allocs {
             let count = metrics::allocations(metrics::failed_count(metric));

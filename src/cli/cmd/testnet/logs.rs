@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{TestnetFlags, up_error};
 use crate::context::Ctx;
 use crate::error::{CommandError, CommandResult, OK};
+use crate::style::paint;
 use crate::values;
 use tumen_testnet::logs::{LogLine, Logs};
 use tumen_testnet::up::unknown_node;
@@ -36,7 +37,7 @@ pub fn run(ctx: &mut Ctx, args: &LogsArgs) -> CommandResult {
     }
     let width = record.nodes.iter().map(|n| n.name.len()).max().unwrap_or(0);
     let shown = |line: &LogLine| match wanted {
-        None => format!("\x1b[2m{:width$} |\x1b[0m {}", line.node, line.text),
+        None => paint("2", &format!("{:width$} |", line.node)) + " " + &line.text,
         Some(_) => line.text.clone(),
     };
     let unreadable = |e: std::io::Error| CommandError::new(format!("Error reading a log: {e}"));

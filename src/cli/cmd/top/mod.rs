@@ -17,6 +17,7 @@ use crate::format;
 use crate::http_client::Client;
 use crate::output::table;
 use crate::raw_mode::RawMode;
+use crate::style;
 
 /// The time between two measurements, in tenths of a second.
 const REFRESH: u8 = 20;
@@ -90,9 +91,9 @@ pub fn top(ctx: &mut Ctx, args: &TopArgs) -> CommandResult {
     };
     loop {
         let raw = RawMode::enter()?;
-        ctx.out.write(ENTER);
+        ctx.out.write_raw(ENTER);
         let next = screen.run(ctx, &client);
-        ctx.out.write(LEAVE);
+        ctx.out.write_raw(LEAVE);
         drop(raw);
         let Some(mut command) = next.map_err(failed)? else {
             return Ok(OK);
@@ -112,7 +113,7 @@ impl Screen {
         termios::tcsetattr(io::stdin(), OptionalActions::Now, &mode)?;
         loop {
             let height = termios::tcgetwinsize(io::stdout())?.ws_row;
-            ctx.out.write(self.frame(height.into()).as_bytes());
+            ctx.out.write_raw(self.frame(height.into()).as_bytes());
             let mut key = [0];
             rustix::io::read(io::stdin(), &mut key)?;
             let task = self
@@ -144,7 +145,7 @@ impl Screen {
         };
         match rows {
             Ok(rows) => (self.list, self.rows, self.error) = (list, rows, String::new()),
-            Err(error) => self.error = error.message.replace(char::is_control, " "),
+            Err(error) => self.error = one_line(&error.message),
         }
     }
 
@@ -188,8 +189,8 @@ impl Screen {
                 _ => format!("{} {}", format::id(&row.id, false), row.name),
             };
             table.row([
-                name,
-                row.place.clone(),
+                one_line(&name),
+                one_line(&row.place),
                 format!("{cpu}/{} MHz", row.limit.cpu_mhz),
                 format!("{memory}/{}", format::bytes(row.limit.memory_bytes)),
             ]);
@@ -221,6 +222,11 @@ impl Screen {
     }
 }
 
+/// A text that takes one row of the screen.
+fn one_line(text: &str) -> String {
+    style::plain(text).replace(char::is_control, " ")
+}
+
 /// A command `alloc …` for the task of a row, with the flags that `top` was given.
 fn in_task(row: &Row, verb: &[&str], rest: &[&str]) -> io::Result<Command> {
     let flags = std::env::args_os().skip_while(|arg| arg != "top").skip(1);
@@ -239,6 +245,22 @@ fn in_task(row: &Row, verb: &[&str], rest: &[&str]) -> io::Result<Command> {
 mod tests {
     use super::usage::Amount;
     use super::*;
+
+    #[test]
+    fn a_name_cannot_draw_on_the_screen() {
+        let frame = |name: &str| {
+            let row = Row {
+                name: name.to_owned(),
+                ..Row::default()
+            };
+            let mut screen = Screen {
+                rows: vec![row],
+                ..Screen::default()
+            };
+            screen.frame(9)
+        };
+        assert_eq!(frame("a\x1b[2J\nb\u{9b}"), frame("a b"));
+    }
 
     #[test]
     fn the_selection_follows_its_row_and_stays_in_view() {

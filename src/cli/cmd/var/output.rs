@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::context::Ctx;
 use crate::error::CommandError;
 use crate::format::quoted;
+use crate::json::escape_controls;
 use crate::output::{Pairs, section};
 use crate::template;
 use tumen_dto::variable::{Variable, VariableLock};
@@ -120,7 +121,9 @@ pub fn render(
             return Err(CommandError::usage(text));
         }
         Format::Hcl => hcl(&shown),
-        Format::Json => serde_json::to_string_pretty(&shown).expect("plain data has a JSON form"),
+        Format::Json => escape_controls(
+            &serde_json::to_string_pretty(&shown).expect("plain data has a JSON form"),
+        ),
         Format::Template(text) => {
             let data = serde_json::to_value(&shown).expect("plain data has a JSON form");
             template::render(text, &data)

@@ -66,7 +66,11 @@ pub fn get(ctx: &mut Ctx, args: &GetArgs) -> CommandResult {
         let value = value.ok_or_else(|| {
             CommandError::new(format!("Variable does not contain \"{item}\" item"))
         })?;
-        ctx.out.write(value.as_bytes());
+        if ctx.stdout_is_terminal {
+            ctx.out.print(value);
+        } else {
+            ctx.out.write_raw(value.as_bytes());
+        }
         return Ok(OK);
     }
     if let Some(text) = render(ctx, &found, &format)? {
