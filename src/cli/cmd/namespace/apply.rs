@@ -57,6 +57,13 @@ pub fn apply(ctx: &mut Ctx, args: &ApplyArgs) -> CommandResult {
     let call = client.put_json("/v1/namespace", &namespace);
     call.send().context(ATTEMPT)?;
     let name = namespace.name;
+    // An older agent skips the fields that it does not know.
+    if !namespace.ingress_hosts.is_empty() && known(&client, &name)?.ingress_hosts.is_empty() {
+        return Err(CommandError::new(format!(
+            "Namespace \"{name}\" was applied without its ingress_hosts, which the agent does not \
+             have: upgrade it"
+        )));
+    }
     ctx.println(format!("Successfully applied namespace \"{name}\"!"));
     Ok(OK)
 }
