@@ -206,6 +206,7 @@ mod tests {
         assert_eq!(written, b"\0\x1b[1m\xff\rhead\n");
     }
 
+    /// Threat: terminal
     #[test]
     fn escape_sequences_in_names_do_not_reach_a_terminal() {
         let page = crate::tests::Page::default();

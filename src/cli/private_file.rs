@@ -30,6 +30,7 @@ mod tests {
 
     use super::*;
 
+    /// Threat: readable-snapshot
     #[test]
     fn a_secret_is_private_whatever_was_in_its_place() {
         let dir = tempfile::tempdir().unwrap();

@@ -164,6 +164,7 @@ mod tests {
         Some(body)
     }
 
+    /// Threat: held-bodies
     #[test]
     fn one_address_leaves_memory_to_others_and_to_small_bodies() {
         let budget = BodyBudget::new(64 << 20);

@@ -197,6 +197,7 @@ mod tests {
         }
     }
 
+    /// Threat: slow-peer
     #[tokio::test(start_paused = true)]
     async fn a_client_may_read_slowly_but_may_not_trickle() {
         send(4 << 10).await.unwrap();

@@ -13,6 +13,7 @@ fn diagnostics(text: &str) -> Vec<Diagnostic> {
     parse(&source, &Variables::default(), &NoHostAccess).1
 }
 
+/// Threat: deep-input
 #[test]
 fn long_chains_give_a_result_or_an_error() {
     for (start, link, end, expected) in [
@@ -48,6 +49,7 @@ fn values_cannot_grow_deeper_than_their_text() {
     assert!(errors.contains("nested at most 128 deep"), "{errors}");
 }
 
+/// Threat: deep-input
 #[test]
 fn diagnostics_stop_at_100() {
     let unknown: String = (0..40_000).map(|n| format!("a{n} = 1\n")).collect();

@@ -160,6 +160,7 @@ mod tests {
         }
     }
 
+    /// Threat: slow-peer
     #[tokio::test]
     async fn one_address_cannot_take_all_connections() {
         let open = opener(ConnLimits::default());

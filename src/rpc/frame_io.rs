@@ -146,6 +146,7 @@ mod tests {
         }
     }
 
+    /// Threat: slow-peer
     #[tokio::test(start_paused = true)]
     async fn a_frame_may_be_slow_but_may_not_trickle() {
         assert!(receive(8 << 10).await.unwrap().is_some());

@@ -104,6 +104,8 @@ fn hostile_values() -> Vec<(&'static str, Value)> {
 
 /// Calls each function with all combinations of up to three hostile values, and with each value a
 /// thousand times.
+///
+/// Threat: greedy-template
 #[test]
 fn no_function_uses_more_memory_than_the_limits_allow() {
     const PEAK_MAX: usize = 2 << 20;

@@ -208,6 +208,7 @@ async fn a_broken_template_fails_the_task_and_says_why() {
     node.until_event(&web, "the reason", named).await;
 }
 
+/// Threat: greedy-template
 #[tokio::test(start_paused = true)]
 async fn the_templates_of_a_task_are_limited_together() {
     let node = TestNode::new(37);

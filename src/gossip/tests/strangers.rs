@@ -167,6 +167,7 @@ impl Listener for FirstFromElsewhere {
     }
 }
 
+/// Threat: slow-peer
 #[tokio::test(start_paused = true)]
 async fn silent_connections_of_one_address_keep_nobody_from_joining() {
     let world = SimWorld::new(14);

@@ -214,6 +214,7 @@ async fn bodies_wait_for_memory_and_time_out_with_503() {
     while server.put(VALIDATE, &large_body()).await.status == 503 {}
 }
 
+/// Threat: held-bodies
 #[tokio::test]
 async fn announced_bodies_hold_no_memory() {
     let server = Server::with_limits(cluster(), little_memory()).await;
@@ -225,6 +226,7 @@ async fn announced_bodies_hold_no_memory() {
     assert_eq!(response.text(), "Request body is empty");
 }
 
+/// Threat: held-bodies
 #[tokio::test]
 async fn strangers_hold_none_of_the_memory_of_known_callers() {
     let [valid, unknown] = [1, 2].map(|n| uuid::Uuid::from_u128(n).to_string());

@@ -54,6 +54,7 @@ async fn variables_match_the_captures() {
     );
 }
 
+/// Threat: misfiled-secret
 #[tokio::test]
 async fn the_namespace_in_a_body_counts() {
     let server = Server::start(State::default()).await;

@@ -283,6 +283,7 @@ async fn a_connection_may_change_its_protocol() {
     world.tasks.shutdown().await;
 }
 
+/// Threat: slow-peer
 #[tokio::test(start_paused = true)]
 async fn silent_clients_are_disconnected() {
     let world = World::start(Vec::new()).await;

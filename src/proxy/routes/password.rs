@@ -140,6 +140,7 @@ mod tests {
         Hash::parse("password").unwrap_err();
     }
 
+    /// Threat: ingress-abuse
     #[test]
     fn the_cost_of_bcrypt_is_limited() {
         let hash =

@@ -306,6 +306,7 @@ fn connections_are_routed_by_port_and_host() {
     );
 }
 
+/// Threat: unknown-guard
 #[test]
 fn a_guard_that_is_not_understood_closes_its_requests() {
     let all = "traefik.http.routers.all.rule=Host(`a`) || Host(`b`)";
@@ -402,6 +403,7 @@ fn refused_connections_take_no_other_route_to_their_service() {
     assert_eq!(found, [None, None, Some("all")]);
 }
 
+/// Threat: foreign-host
 #[test]
 fn no_other_namespace_gets_the_hosts_of_a_namespace() {
     let owners = HostOwners::new([&tumen_model::namespace::NamespaceSpec {

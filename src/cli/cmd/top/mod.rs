@@ -246,6 +246,7 @@ mod tests {
     use super::usage::Amount;
     use super::*;
 
+    /// Threat: terminal
     #[test]
     fn a_name_cannot_draw_on_the_screen() {
         let frame = |name: &str| {

@@ -223,6 +223,7 @@ mod tests {
         assert!(fails("any A as x { x == 1").contains("expected `}`"));
     }
 
+    /// Threat: deep-input
     #[test]
     fn long_chains_need_no_stack() {
         for (word, link) in [("or", "ID == a"), ("and", "ID == web")] {

@@ -23,6 +23,7 @@ fn outcome(response: &str) -> String {
     format!("{} {}", &response[9..12], target.unwrap_or("-"))
 }
 
+/// Threat: path-spelling
 #[tokio::test(start_paused = true)]
 async fn no_spelling_of_a_path_gets_around_a_password() {
     let world = serving(&[
@@ -68,6 +69,7 @@ async fn no_spelling_of_a_path_gets_around_a_password() {
     }
 }
 
+/// Threat: forged-headers
 #[tokio::test(start_paused = true)]
 async fn a_client_cannot_set_or_remove_the_headers_of_the_ingress() {
     let world = serving(&[
@@ -112,6 +114,7 @@ async fn a_trusted_proxy_says_who_its_client_is() {
     assert!(!response.contains("invented"), "{response}");
 }
 
+/// Threat: ingress-abuse
 #[tokio::test(start_paused = true)]
 async fn routers_with_the_same_name_have_their_own_rate_limits() {
     let limited = |namespace: &str| ServiceRegistration {
@@ -164,6 +167,7 @@ async fn the_ingress_routes_nothing_until_it_knows_whose_hosts_they_are() {
     }
 }
 
+/// Threat: slow-peer
 #[tokio::test(start_paused = true)]
 async fn a_body_must_not_trickle() {
     for (bytes, expected) in [(1, "http/1.1 408 "), (2000, "http/1.1 200 ")] {
