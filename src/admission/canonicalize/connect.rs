@@ -28,6 +28,7 @@ pub(super) fn add_proxies(job: &mut JobDraft, diag: &mut Diagnostics) {
     for group in job.groups.iter_mut().flatten() {
         let name = group.name.clone().unwrap_or_default();
         let at = ScopeRef::group(&name);
+        refuse_own_proxies(group, at, diag);
         for service in group.services.clone().iter().flatten() {
             let Some(connect) = &service.connect else {
                 continue;
@@ -44,6 +45,30 @@ pub(super) fn add_proxies(job: &mut JobDraft, diag: &mut Diagnostics) {
             if let Some(gateway) = &connect.gateway {
                 proxy.add_gateway(group, gateway);
             }
+        }
+    }
+}
+
+/// A job that was read back from the API has the tasks of its proxies, which are replaced. No other
+/// task has their driver.
+fn refuse_own_proxies(group: &GroupDraft, at: ScopeRef<'_>, diag: &mut Diagnostics) {
+    let mut kinds = Vec::new();
+    for service in group.services.iter().flatten() {
+        let name = service.name.as_deref().unwrap_or("");
+        if let Some(connect) = &service.connect {
+            let (sidecar, gateway) = (&connect.sidecar_service, &connect.gateway);
+            kinds.extend(sidecar.iter().map(|_| format!("{PROXY_KIND}{name}")));
+            kinds.extend(gateway.iter().map(|_| format!("{GATEWAY_KIND}{name}")));
+        }
+    }
+    for task in group.tasks.iter().flatten() {
+        let is_replaced = task.kind.as_ref().is_some_and(|kind| kinds.contains(kind));
+        if task.driver.as_deref() == Some(PROXY_DRIVER) && !is_replaced {
+            let message = format!(
+                "a task cannot name the driver {PROXY_DRIVER}: give a service of the group a \
+                 connect block"
+            );
+            diag.error(at.task(task.name.as_deref().unwrap_or("")), message);
         }
     }
 }

@@ -344,6 +344,21 @@ fn services_in_the_mesh_get_a_proxy() {
 }
 
 #[test]
+fn a_task_has_neither_the_name_of_a_parent_directory_nor_the_driver_of_proxies() {
+    for (key, value, why) in [
+        ("Name", ".", "cannot be named \".\""),
+        ("Name", "..", "cannot be named \"..\""),
+        ("Driver", "connect_proxy", "cannot name the driver"),
+    ] {
+        let made = canonical(job(|job| {
+            job["TaskGroups"][0]["Tasks"][0][key] = json!(value)
+        }));
+        let found = messages(&made);
+        assert!(found.iter().any(|m| m.contains(why)), "{found:?}");
+    }
+}
+
+#[test]
 fn gateways_and_exposed_paths_are_options_of_the_proxy() {
     let made = canonical(in_mesh(json!({"Proxy": {
         "Config": {"envoy_prometheus_bind_addr": "0.0.0.0:9102"},

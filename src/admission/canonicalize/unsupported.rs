@@ -143,6 +143,15 @@ fn task(task: &TaskDraft, shares_network: bool, group: ScopeRef<'_>, diag: &mut 
     let kind = task.kind.as_deref().unwrap_or("");
     let is_proxy = task.driver.as_deref() == Some(PROXY_DRIVER);
     diag.unsupported(at, !kind.is_empty() && !is_proxy, "a task kind");
+    let modes = task.templates.iter().flatten();
+    for perms in modes.filter_map(|template| template.perms.as_deref()) {
+        if u32::from_str_radix(perms, 8).is_ok_and(|mode| (0o1000..=0o7777).contains(&mode)) {
+            let text = format!(
+                "the perms {perms:?} of a template lose their setuid, setgid and sticky bits"
+            );
+            diag.warn(at, &text);
+        }
+    }
     if let Some(resources) = &task.resources {
         if is_nonzero(resources.disk_mb) {
             let text = "resources.disk has no effect: set the size of the group's ephemeral_disk.";

@@ -23,9 +23,9 @@ pub(super) fn rules(task: &Task, group: &TaskGroup) -> Vec<String> {
     if task.name.contains('\0') {
         out.push("Task name cannot include null characters".to_string());
     }
-    // The allocation directory has a folder with this name.
-    if task.name == "alloc" {
-        out.push("Task cannot be named \"alloc\"".to_string());
+    // The allocation's directory has these entries already.
+    if matches!(task.name.as_str(), "alloc" | "." | "..") {
+        out.push(format!("Task cannot be named {:?}", task.name));
     }
     if task.driver.is_empty() {
         out.push("Missing task driver".to_string());
