@@ -1,7 +1,8 @@
 # A job whose allocation always returns to the same volume, and so to the same node. It needs a host
-# volume with the name `example`:
+# volume with the name `example`, to which the user `nobody` can write:
 #
 #   tumen volume init
+#   sed -i 's/"0755"/"0777"/' volume.nomad.hcl
 #   tumen volume create volume.nomad.hcl
 
 job "ledger" {
@@ -14,7 +15,6 @@ job "ledger" {
 
     task "write" {
       driver = "exec"
-      user   = "root"
 
       config {
         command = "/bin/sh"

@@ -80,3 +80,19 @@ fn cargo_run_and_the_tests_of_each_crate_share_their_artifacts() {
         );
     }
 }
+
+/// Clippy reads only the nearest of its files.
+#[test]
+fn the_client_and_the_drivers_have_all_lints_of_the_workspace_and_no_free_file_access() {
+    let read = |file: &str| std::fs::read_to_string(root().join(file)).unwrap();
+    let common = read("clippy.toml");
+    for file in ["src/client/clippy.toml", "src/drivers/clippy.toml"] {
+        let own = read(file);
+        for line in common.lines() {
+            assert!(own.lines().any(|own| own == line), "{file} lacks {line}");
+        }
+        for function in ["std::fs::write", "tokio::fs::write"] {
+            assert!(own.contains(function), "{file} allows {function}");
+        }
+    }
+}

@@ -101,6 +101,7 @@ pub(super) async fn start(
         gc_max_allocs: settings.gc_max_allocs,
         artifacts: settings.artifacts.clone(),
         templates: settings.templates.clone(),
+        users: settings.users.clone(),
         host_volumes_dir: settings
             .host_volumes_dir
             .clone()

@@ -76,11 +76,7 @@ pub(super) async fn create(env: &Env, config: &Config) -> Result<Dirs, BuildErro
 
 /// Restricts access for other users of the machine, since jobs may contain secrets.
 async fn restrict(env: &Env, dir: &Path, mode: u32) {
-    let inside = RootedPath {
-        root: dir.to_owned(),
-        path: PathBuf::new(),
-        no_links: false,
-    };
+    let inside = RootedPath::whole(dir);
     if let Err(error) = env.files.create_dir_all(&inside, mode).await {
         tracing::warn!(
             target: "agent", dir = %dir.display(), error = &error as &dyn std::error::Error,

@@ -50,6 +50,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use tumen_env::files::alloc_dir::AllocDirs;
 use tumen_env::files::alloc_fs::AllocFs;
 use tumen_env::files::atomic_file::AtomicFileError;
 use tumen_env::files::store::StoreError;
@@ -86,6 +87,7 @@ pub use node::identity::{
 };
 pub use state_db::{AllocRecord, StateDb};
 pub use task::templates::TemplateConfig;
+pub use task::users::UserRules;
 pub use task::vault::VaultConfig;
 
 /// How long the last reports to the servers may take when the agent ends.
@@ -102,6 +104,7 @@ pub struct Config {
     pub gc_max_allocs: u32,
     pub artifacts: ArtifactOptions,
     pub templates: TemplateConfig,
+    pub users: UserRules,
     /// Where the directories of created host volumes are.
     pub host_volumes_dir: PathBuf,
     /// Whether tasks read the cluster's data with rights of their own, whatever the cluster says.
@@ -198,9 +201,10 @@ impl Client {
             networks: networks.clone(),
             state_db,
             alloc_sync: AllocSync::default(),
-            alloc_dir: config.alloc_dir.clone(),
+            alloc_dirs: AllocDirs::new(&config.alloc_dir),
             max_kill_timeout: config.max_kill_timeout,
             artifacts: Arc::new(config.artifacts.clone()),
+            users: Arc::new(config.users.clone()),
             node: registered_node,
             template_values: cluster_values(&env, &deps.api, identity, vault.clone(), &tasks),
             vault,
@@ -211,6 +215,8 @@ impl Client {
         };
         let allocs = AllocManager::new(context.clone(), tasks.clone(), config.gc_max_allocs);
         for record in records {
+            let dir = context.alloc_dirs.of(record.alloc.id);
+            alloc::private_files::adopt(&*context.fs, &dir, &record.alloc).await;
             allocs.restore(record);
         }
         let host_stats = HostStatsCollector::new(env.clone(), config.alloc_dir.clone());

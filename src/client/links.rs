@@ -1,13 +1,9 @@
 //! Follows links in the directories of tasks. Tasks create them, and the agent opens files as root.
 
 use std::ffi::{OsStr, OsString};
-use std::path::Path;
 
 use tumen_drivers::TaskDirs;
 use tumen_env::files::alloc_fs::{AllocFs, FsError, RootedPath};
-
-/// What only the agent reads and writes, in the directory of each task.
-pub(super) const PRIVATE: &str = "private";
 
 /// Resolves the links in the path of a file for a task. It need not exist.
 ///
@@ -19,7 +15,7 @@ pub(super) async fn resolve(
     file: &RootedPath,
 ) -> Result<RootedPath, FsError> {
     let found = follow(fs, file.clone(), Vec::new()).await?;
-    check(dirs, file, found)
+    dirs.check(file, found)
 }
 
 /// [`resolve`] for a file that will be replaced: a link with its name is not followed.
@@ -32,7 +28,7 @@ pub(super) async fn resolve_above(
     let name = above.path.file_name().map(OsStr::to_owned);
     above.path.pop();
     let found = follow(fs, above, name.into_iter().collect()).await?;
-    check(dirs, file, found)
+    dirs.check(file, found)
 }
 
 /// Resolves `path` as far as it exists, and appends the rest; `rest` begins with the last name.
@@ -51,17 +47,6 @@ async fn follow(
         }
     };
     found.path.extend(rest.into_iter().rev());
-    Ok(found)
-}
-
-fn check(dirs: &TaskDirs, asked: &RootedPath, found: RootedPath) -> Result<RootedPath, FsError> {
-    let top = |path: &RootedPath| path.path.iter().next().map(OsStr::to_owned);
-    let is_top = |dir: &Path| top(&found).as_deref() == dir.file_name();
-    let is_shared = is_top(&dirs.alloc);
-    let is_private = !is_shared && found.path.iter().nth(1) == Some(OsStr::new(PRIVATE));
-    if is_private || !(is_shared || is_top(&dirs.task) || top(&found) == top(asked)) {
-        return Err(FsError::Escapes(asked.shown()));
-    }
     Ok(found)
 }
 

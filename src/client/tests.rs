@@ -328,6 +328,10 @@ pub(super) fn config() -> Config {
         max_kill_timeout: Duration::from_secs(30),
         gc_max_allocs: 2,
         artifacts: ArtifactOptions::default(),
+        users: crate::UserRules {
+            drivers: vec!["mock_driver".to_string()],
+            ..Default::default()
+        },
         templates: TemplateConfig::default(),
         host_volumes_dir: "/volumes".into(),
         acl_enabled: false,

@@ -119,7 +119,7 @@ impl MockDriver {
         for (output, text, repeat, every) in outputs {
             let path = format!("alloc/logs/{}", file_name(&spec.task, output, 0));
             let failed = |e| StartError::recoverable(format!("could not write {path}: {e}"));
-            let file = RootedPath::new(spec.dirs.root.clone(), &path).map_err(failed)?;
+            let file = spec.dirs.dir().at(&path).map_err(failed)?;
             let written = self.fs.append(&file, text.as_bytes()).await;
             written.map_err(failed)?;
             if repeat > 0 && !text.is_empty() {

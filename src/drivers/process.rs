@@ -3,7 +3,6 @@
 //! Pids are reused, so a process is identified by its pid and its start time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -12,6 +11,7 @@ use rustix::process::{Pid, PidfdFlags, Signal};
 use tokio::io::unix::AsyncFd;
 
 use tumen_env::Clock;
+use tumen_env::real::host_files;
 
 /// How often a process is checked that has no pidfd.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -35,7 +35,7 @@ struct Stat {
 }
 
 fn stat(pid: i32) -> Option<Stat> {
-    let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let text = host_files::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The name in parentheses may contain any character, also spaces.
     let (_, rest) = text.rsplit_once(") ")?;
     let fields: Vec<&str> = rest.split(' ').collect();
@@ -69,7 +69,7 @@ impl Process {
 
     /// Its real user and group ids, which do not change in a setuid program.
     pub(super) fn ids(self) -> Option<(u32, u32)> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.pid)).ok()?;
+        let status = host_files::read_to_string(format!("/proc/{}/status", self.pid)).ok()?;
         let real = |key: &str| {
             let ids = status.lines().find_map(|line| line.strip_prefix(key))?;
             ids.split_whitespace().next()?.parse::<u32>().ok()
@@ -146,7 +146,10 @@ pub(super) fn kill_children(parent: i32) {
 }
 
 fn all_stats() -> BTreeMap<i32, Stat> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let entries = host_files::read_dir("/proc")
+        .into_iter()
+        .flatten()
+        .flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     pids.filter_map(|pid| Some((pid, stat(pid)?))).collect()
 }
@@ -204,6 +207,8 @@ fn sum<'a>(stats: impl Iterator<Item = &'a Stat>) -> Usage {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use std::sync::mpsc;
 
     use futures_util::FutureExt;

@@ -2,13 +2,17 @@
 //! one.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::ffi::OsStr;
+use std::path::{Component, Path, PathBuf};
 
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::SharedNetwork;
 use super::handle::LogTarget;
+use tumen_env::files::alloc_dir::{AllocDir, PRIVATE};
+use tumen_env::files::alloc_fs::{FsError, RootedPath};
+use tumen_env::real::Opened;
 use tumen_model::cluster::cores::CoreSet;
 use tumen_model::job::driver_config::DriverConfig;
 use tumen_model::job::{LogConfig, Task};
@@ -149,9 +153,15 @@ pub fn task_ports(alloc: &Allocation, task: Option<&str>) -> Vec<TaskPort> {
     .collect()
 }
 
+/// The directory that the tasks of an allocation share.
+pub(crate) const SHARED: &str = "alloc";
+
 /// The directories of a task on the host. The driver may rely on their existence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskDirs {
+    /// The way to the files. The paths are for the task, and for messages.
+    dir: AllocDir,
+    name: String,
     /// The allocation's directory, the parent of all others.
     pub root: PathBuf,
     /// Shared by the allocation's tasks.
@@ -164,16 +174,78 @@ pub struct TaskDirs {
 
 impl TaskDirs {
     /// The directories of `task` in the allocation directory `root`.
+    #[expect(clippy::disallowed_methods, reason = "forbidden in its turn")]
     pub fn under(root: impl Into<PathBuf>, task: &str) -> Self {
-        let root = root.into();
-        let dir = root.join(task);
+        Self::of(AllocDir::unchecked(root), task)
+    }
+
+    /// The directories of `task` in its allocation.
+    pub fn of(dir: AllocDir, task: &str) -> Self {
+        let root = dir.path().to_owned();
+        let own = root.join(task);
         Self {
-            alloc: root.join("alloc"),
-            local: dir.join("local"),
-            secrets: dir.join("secrets"),
-            task: dir,
+            dir,
+            name: task.to_string(),
+            alloc: root.join(SHARED),
+            local: own.join("local"),
+            secrets: own.join("secrets"),
+            task: own,
             root,
         }
+    }
+
+    /// The allocation's directory.
+    pub fn dir(&self) -> &AllocDir {
+        &self.dir
+    }
+
+    /// A path below the task's directory, in which there must be no link.
+    pub fn own(&self, path: &str) -> Result<RootedPath, FsError> {
+        self.dir.at(self.name()?)?.below(path)
+    }
+
+    /// A path among the agent's files about the task, which no task reaches.
+    pub fn private(&self, path: &str) -> Result<RootedPath, FsError> {
+        self.dir.private().at(self.name()?)?.below(path)
+    }
+
+    /// Servers of earlier versions have accepted names that are no directory of their own.
+    fn name(&self) -> Result<&str, FsError> {
+        let name = self.name.as_str();
+        if matches!(name, "" | "." | ".." | SHARED) || name.contains('/') {
+            return Err(FsError::Escapes(name.to_string()));
+        }
+        Ok(name)
+    }
+
+    /// Accepts the place that links have led to from a path in the job: neither in another task nor
+    /// in `private`, where earlier versions have their files about tasks that still run.
+    pub fn check(&self, asked: &RootedPath, found: RootedPath) -> Result<RootedPath, FsError> {
+        let top = found.path.iter().next();
+        let is_top = |name: &str| top == Some(OsStr::new(name));
+        let is_private = !is_top(SHARED) && found.path.iter().nth(1) == Some(OsStr::new(PRIVATE));
+        let is_allowed = is_top(SHARED) || is_top(&self.name) || top == asked.path.iter().next();
+        if is_private || !is_allowed {
+            return Err(FsError::Escapes(asked.shown()));
+        }
+        Ok(found)
+    }
+
+    /// Opens a path in the allocation, through the links that [`Self::check`] accepts.
+    pub(crate) fn open(&self, path: &RootedPath) -> Result<Opened, FsError> {
+        let mut asked = path.clone();
+        asked.no_links = false;
+        let opened = Opened::find(&asked)?;
+        self.check(path, opened.resolved()?)?;
+        Ok(opened)
+    }
+
+    /// The place in the allocation of a path that is relative to the task's directory, or one of the
+    /// host; `None` if it is outside. Links are not looked at.
+    pub(crate) fn locate(&self, path: &Path) -> Option<RootedPath> {
+        let full = normal(&self.task.join(path));
+        let below = full.strip_prefix(normal(&self.root)).ok()?;
+        self.dir.at(&below.to_string_lossy()).ok()
     }
 
     /// The paths for a task that runs in the host's file system.
@@ -189,6 +261,19 @@ impl TaskDirs {
     pub fn logs(&self) -> PathBuf {
         self.alloc.join("logs")
     }
+}
+
+/// The path with `.` and `..` resolved as text.
+pub(crate) fn normal(path: &Path) -> PathBuf {
+    let mut clean = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::ParentDir => drop(clean.pop()),
+            Component::CurDir => {}
+            Component::Normal(_) | Component::RootDir | Component::Prefix(_) => clean.push(part),
+        }
+    }
+    clean
 }
 
 /// The facts about the node that drivers need.

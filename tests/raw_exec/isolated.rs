@@ -24,7 +24,7 @@ async fn a_task_sees_only_its_own_processes_and_files() {
     let f = fixture();
     let found = f.driver.fingerprint().await;
     assert!(found.healthy, "{found:?}");
-    let script = "id -un; pwd; ls /private; ls -d /work /root /home /var 2>/dev/null
+    let script = "id -un; pwd; ls -d /work /root /home /var 2>/dev/null
         for dir in /local /secrets /tmp /alloc/data /dev/shm; do echo x > $dir/x || echo no $dir; done
         for dir in /usr /etc /alloc/logs /proc/sys/kernel; do ! touch $dir/x 2>/dev/null || echo $dir; done
         cat /proc/1/comm; set -- /proc/[0-9]*; echo $#
@@ -185,6 +185,57 @@ async fn mount_points_are_not_found_through_links() {
     let error = start(&f, spec).await.unwrap_err();
     assert!(error.contains("at /data/new"), "{error}");
     assert!(!outside.path().join("new").exists());
+}
+
+#[tokio::test]
+async fn no_program_makes_a_task_root() {
+    require!(Root, Namespaces);
+    let f = fixture();
+    let spec = f.script(
+        "/local/id -un; /alloc/data/id -un; grep NoNewPrivs /proc/self/status
+         grep -cE ' /(alloc)? [a-z,]*nosuid' /proc/self/mountinfo",
+    );
+    for program in ["web/local/id", "alloc/data/id"].map(|path| f.root().join(path)) {
+        std::fs::copy("/usr/bin/id", &program).unwrap();
+        std::fs::set_permissions(program, PermissionsExt::from_mode(0o4755)).unwrap();
+    }
+    let handle = start(&f, spec).await.unwrap();
+    f.driver.wait(&handle).await;
+    let expected = "nobody\nnobody\nNoNewPrivs:\t1\n2\n";
+    assert_eq!(f.log("stdout"), expected, "{}", f.log("stderr"));
+}
+
+#[tokio::test]
+async fn the_source_of_a_mount_is_not_found_through_a_link() {
+    require!(Root, Namespaces);
+    let f = fixture();
+    let mut spec = f.script("true");
+    spec.has_secrets_mount = true;
+    std::fs::remove_dir(&spec.dirs.secrets).unwrap();
+    std::os::unix::fs::symlink(f.dir.path(), &spec.dirs.secrets).unwrap();
+    let error = start(&f, spec).await.unwrap_err();
+    assert!(error.contains("there is a link in its path"), "{error}");
+}
+
+#[tokio::test]
+async fn a_volume_is_read_only_however_its_destination_is_spelled() {
+    require!(Root, Namespaces);
+    let f = fixture();
+    let data = tempfile::tempdir().unwrap();
+    std::fs::set_permissions(data.path(), PermissionsExt::from_mode(0o777)).unwrap();
+    let mut spec = f.script("ls -d /a/b; touch /a/b/out");
+    spec.volumes = vec![TaskVolume {
+        source: data.path().display().to_string(),
+        mount: VolumeMount {
+            destination: "/a/../b".to_string(),
+            read_only: true,
+            ..VolumeMount::default()
+        },
+    }];
+    let handle = start(&f, spec).await.unwrap();
+    f.driver.wait(&handle).await;
+    assert_eq!(f.log("stdout"), "/a/b\n");
+    assert!(!data.path().join("out").exists());
 }
 
 #[tokio::test]

@@ -315,12 +315,12 @@ async fn nothing_outlives_the_task() {
     );
 }
 
-/// The user can write to the task's directory, but cannot replace the agent's supervisor files.
+/// The user can write to the task's directory, but cannot replace what the agent has made.
 #[tokio::test]
 async fn another_user_can_only_write_to_the_tasks_directory() {
     require!(Root);
     let f = Fixture::new();
-    let mut spec = f.script("echo mine > it; cat it; mv private stolen || echo kept; sleep 1000");
+    let mut spec = f.script("echo mine > it; cat it; mv secrets stolen || echo kept; sleep 1000");
     spec.user = "nobody".to_string();
     let (events, _) = EventSink::new();
     let handle = f.driver.start(spec, events).await.unwrap();
@@ -342,6 +342,40 @@ async fn orphaned_tasks_are_killed() {
     );
     assert_eq!(later.remove_orphans(&[]).await, Ok(1));
     assert_eq!(f.driver.wait(&handle).await.signal, 9);
+}
+
+#[tokio::test]
+async fn the_agent_writes_through_no_link_of_a_task() {
+    let f = Fixture::new();
+    let marker = f.dir.path().join("marker");
+    std::fs::write(&marker, "untouched").unwrap();
+    let dir = f.root().join("web/private/supervisor");
+    std::fs::create_dir_all(&dir).unwrap();
+    for name in ["context.json", "spec.json", "process.new", "exit.new"] {
+        std::os::unix::fs::symlink(&marker, dir.join(name)).unwrap();
+    }
+    let handle = f.start("true").await;
+    assert_eq!(f.driver.wait(&handle).await.exit_code, 0);
+    assert_eq!(std::fs::read_to_string(marker).unwrap(), "untouched");
+}
+
+/// Earlier versions have kept the supervisor's files where a task can write.
+#[tokio::test]
+async fn a_task_does_not_choose_what_the_agent_kills() {
+    let (victim, f) = (Fixture::new(), Fixture::new());
+    let running = victim.start("sleep 1000").await;
+    let record = victim
+        .dir
+        .path()
+        .join("private/a1/web/supervisor/process.json");
+    for dir in ["alloc/private/supervisor", "db/private/supervisor"] {
+        let dir = f.root().join(dir);
+        std::fs::create_dir_all(&dir).unwrap();
+        std::fs::copy(&record, dir.join("process.json")).unwrap();
+    }
+    let killed = f.driver.remove_orphans(&[]).await;
+    victim.driver.destroy(&running).await.unwrap();
+    assert_eq!(killed, Ok(0));
 }
 
 /// What ends or limits the agent's service must not reach its tasks.

@@ -1,6 +1,7 @@
 //! Reads the settings of the drivers `exec`, `java` and `raw_exec`.
 
 use super::values::ConfigReader;
+use tumen_client::UserRules;
 use tumen_drivers::exec::{ExecOptions, IdRanges, NamespaceMode};
 
 impl ConfigReader<'_> {
@@ -21,6 +22,9 @@ impl ConfigReader<'_> {
             denied_host_uids: self.ids(&key("denied_host_uids")),
             denied_host_gids: self.ids(&key("denied_host_gids")),
             denied_envvars: self.strings(&key("denied_envvars")),
+            env_denylist: self
+                .option_list(&["env.denylist", "env.blacklist"])
+                .unwrap_or(default.env_denylist),
             chroot_env: if chroot_env.is_empty() {
                 default.chroot_env
             } else {
@@ -33,6 +37,35 @@ impl ConfigReader<'_> {
                 .filter(|parent| !parent.is_empty())
                 .unwrap_or(default.cgroup_parent),
         }
+    }
+
+    pub(super) fn users(&mut self) -> UserRules {
+        let default = UserRules::default();
+        let denied = self.option_list(&["user.denylist", "user.blacklist"]);
+        let drivers = self.option_list(&["user.checked_drivers"]);
+        let drivers = drivers.map(|all| {
+            // Refuses names that no driver has.
+            self.driver_names("user.checked_drivers");
+            all
+        });
+        UserRules {
+            denied: denied.unwrap_or(default.denied),
+            drivers: drivers.unwrap_or(default.drivers),
+        }
+    }
+
+    /// The names in the client's options, which are one under several names; `None` if none is set.
+    fn option_list(&mut self, options: &[&str]) -> Option<Vec<String>> {
+        let mut names = None;
+        for key in options.iter().map(|name| format!("client.options.{name}")) {
+            if self.is_set(&key) {
+                let text = self.text(&key).unwrap_or_default();
+                let given = text.split(',').map(str::trim).filter(|n| !n.is_empty());
+                let all: &mut Vec<String> = names.get_or_insert_default();
+                all.extend(given.map(str::to_string));
+            }
+        }
+        names
     }
 
     fn namespace_mode(&mut self, key: &str) -> NamespaceMode {

@@ -239,6 +239,8 @@ pub struct ClientConfig {
     /// How many finished allocations keep their directories.
     pub gc_max_allocs: u32,
     pub artifacts: ArtifactOptions,
+    /// The users that tasks must not run as.
+    pub users: tumen_client::UserRules,
     pub host_volumes_dir: Option<PathBuf>,
     pub default_ineligible: bool,
     /// The token with which a new node may register.

@@ -30,6 +30,8 @@ const NO_CONSUL: KeySupport = Warned(
 );
 const NO_VAULT_TOKEN: KeySupport = Warned("tasks log in to Vault with their own identities");
 const NO_SUCH_OPTION: KeySupport = Warned("there is no such option");
+const UNKNOWN_GUARD: KeySupport =
+    KeySupport::Refused("there is no such option, so what it should forbid would be allowed");
 const ENTERPRISE: KeySupport = Warned("it is a Nomad Enterprise feature");
 /// Nomad's default of keys that can only turn such a feature on.
 const OFF: &[&str] = &["false"];
@@ -116,8 +118,20 @@ pub fn pattern(key: &str) -> Option<(&'static str, KeySupport)> {
         ("plugin.docker.*", _) if key.starts_with("plugin.docker.config.") => None,
         ("plugin.*", _) if is_built_in(key) => None,
         ("server.*", _) if !known(&key["server.".len()..], SERVER_REST) => None,
+        (pattern, support) if *support == NO_SUCH_OPTION && seems_to_forbid(key) => {
+            Some((pattern, UNKNOWN_GUARD))
+        }
         (pattern, support) => Some((pattern, *support)),
     }
+}
+
+/// Whether the name of an option says that it restricts something.
+fn seems_to_forbid(key: &str) -> bool {
+    let words = [
+        "allow", "black", "deni", "deny", "disable", "enforce", "forbid", "require", "restrict",
+        "white", ".env.", ".user.",
+    ];
+    words.iter().any(|word| key.contains(word))
 }
 
 /// Whether the key belongs to a driver that exists here.

@@ -368,7 +368,7 @@ impl ConfigReader<'_> {
     }
 
     /// The names of drivers in one of the client's options.
-    fn driver_names(&mut self, option: &str) -> Option<Vec<String>> {
+    pub(super) fn driver_names(&mut self, option: &str) -> Option<Vec<String>> {
         let key = format!("client.options.{option}");
         let names = self.text(&key)?;
         let names: Vec<String> = names.split(',').map(|n| n.trim().to_string()).collect();
@@ -488,6 +488,7 @@ impl ConfigReader<'_> {
             drivers: self.drivers(dev),
             host_volumes: self.host_volumes(),
             artifacts: self.artifacts(),
+            users: self.users(),
             templates: self.job_templates(),
             host_networks: self.host_networks(machine),
             host_volumes_dir: self.path("client.host_volumes_dir", "client.host_volumes_dir"),

@@ -191,6 +191,32 @@ fn the_network_interface_must_exist() {
     assert_eq!(error, expected);
 }
 
+#[test]
+fn an_option_that_forbids_something_works_or_is_refused() {
+    let with = |options: &str| {
+        read(&format!(
+            "data_dir = \"/d\"\nclient {{\nenabled = true\noptions {{\n{options}\n}}\n}}"
+        ))
+    };
+    let users = |options| with(options).unwrap().client.unwrap().users;
+    assert!(users("").denied.contains(&"root".to_string()));
+    assert_eq!(users(r#""user.denylist" = """#).denied, [""; 0]);
+    assert_eq!(users(r#""user.blacklist" = "a, b""#).denied, ["a", "b"]);
+    assert_eq!(
+        users(r#""user.checked_drivers" = "docker""#).drivers,
+        ["docker"]
+    );
+    let config = with(r#""env.denylist" = "A,B""#).unwrap();
+    assert_eq!(config.java.env_denylist, ["A", "B"]);
+    for option in [
+        r#""user.denylst" = "a""#,
+        r#""user.checked_drivers" = "exek""#,
+        r#""docker.devices.denylist" = "a""#,
+    ] {
+        assert!(with(option).is_err(), "{option}");
+    }
+}
+
 /// The options of clients before plugin blocks, some of which nobody reads any more.
 #[test]
 fn old_client_options_are_accepted() {
@@ -451,10 +477,7 @@ fn agent_files_written_for_consul_and_vault_are_accepted() {
             &["consul", "plugin.containerd-driver"],
         ),
         ("tutorial.hcl", &["consul"]),
-        (
-            "old.json",
-            &["client.options.user.checked_drivers", "consul"],
-        ),
+        ("old.json", &["consul"]),
     ] {
         let folder = tumen_test_support::root().join("tests/fixtures/agent");
         let path = folder.join(file);

@@ -10,14 +10,12 @@ use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 
 use tumen_env::Env;
+use tumen_model::text::secrets::is_secret_flag;
 use tumen_rpc::node::StreamFrame;
 use tumen_rpc::{Inspection, LogFrames, NodeError};
 
 /// The maximum size of a frame.
 const FRAME_BYTES: usize = 64 << 10;
-
-/// How the flags of `tumen agent` end whose values are secret.
-const SECRET_FLAGS: [&str; 3] = ["auth", "encrypt", "token"];
 
 /// What stands for a value that may be secret.
 const REDACTED: &str = "<redacted>";
@@ -81,15 +79,13 @@ fn failed(attempt: &str, error: impl std::fmt::Display) -> NodeError {
 
 /// A command line without the values of secret flags.
 fn without_secrets(words: impl Iterator<Item = String>) -> Vec<String> {
-    let is_secret =
-        |flag: &str| flag.starts_with('-') && SECRET_FLAGS.iter().any(|end| flag.ends_with(end));
     let mut is_value = false;
     let shown = words.map(|word| match word.split_once('=') {
         _ if std::mem::take(&mut is_value) => REDACTED.to_owned(),
-        Some((flag, _)) if is_secret(flag) => format!("{flag}={REDACTED}"),
+        Some((flag, _)) if is_secret_flag(flag) => format!("{flag}={REDACTED}"),
         Some(_) => word,
         None => {
-            is_value = is_secret(&word);
+            is_value = is_secret_flag(&word);
             word
         }
     });

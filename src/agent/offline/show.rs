@@ -7,6 +7,7 @@ use tumen_client::AllocRecord;
 use tumen_consensus::{EntryContent, LogEntry};
 use tumen_dto::job::job;
 use tumen_dto::{Rfc3339Time, convert};
+use tumen_model::text::secrets::without_url_secrets;
 use tumen_model::{ClusterView, Evaluation, JobKey, VariableMeta};
 use tumen_state::{Change, Snapshot};
 
@@ -51,7 +52,7 @@ impl Secrets {
     }
 }
 
-/// Replaces the texts and numbers below the keys of [`FREE_TEXT`].
+/// Replaces the texts and numbers below the keys of [`FREE_TEXT`], and the secrets of URLs.
 fn hide(value: &mut Value, is_free: bool) {
     match value {
         Value::Object(entries) => {
@@ -62,7 +63,9 @@ fn hide(value: &mut Value, is_free: bool) {
         Value::Array(items) => items.iter_mut().for_each(|item| hide(item, is_free)),
         Value::String(text) if text.is_empty() => {}
         Value::String(_) | Value::Number(_) if is_free => *value = json!("<redacted>"),
-        Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null => {}
+        // Events of earlier versions have the whole sources of artifacts.
+        Value::String(text) => *text = without_url_secrets(text),
+        Value::Number(_) | Value::Bool(_) | Value::Null => {}
     }
 }
 
@@ -104,7 +107,7 @@ pub(super) fn state(view: &Snapshot, secrets: Secrets) -> Value {
 pub(super) fn client(records: &[AllocRecord], unreadable: usize, secrets: Secrets) -> Value {
     let allocs = records.iter().map(|record| {
         let tasks = record.tasks.iter().map(|(name, task)| {
-            let state = convert::task_state(&task.saved.state);
+            let state = secrets.of(convert::task_state(&task.saved.state));
             (name.clone(), json!({"State": state, "Handle": task.handle}))
         });
         let shown = json!({

@@ -167,11 +167,7 @@ impl Files {
     }
 
     fn at(&self, name: &str) -> RootedPath {
-        RootedPath {
-            root: self.dir.clone(),
-            path: name.into(),
-            no_links: false,
-        }
+        RootedPath::whole(&self.dir).join(name)
     }
 }
 

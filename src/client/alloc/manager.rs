@@ -9,7 +9,6 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use tumen_env::TaskSet as Tasks;
-use tumen_env::files::alloc_fs::RootedPath;
 use tumen_model::{
     AllocClientStatus, AllocId, AllocUpdate, AllocatedPort, Allocation, Index, Namespace, Timestamp,
 };
@@ -296,11 +295,9 @@ impl AllocManager {
 
     /// Deletes the directory and the saved state of a finished allocation.
     async fn delete(&self, id: AllocId) {
-        let inside = RootedPath::new(&self.context.alloc_dir, &id.to_string());
-        let removed = match inside {
-            Ok(inside) => self.context.fs.remove_all(&inside).await,
-            Err(error) => Err(error),
-        };
+        let (fs, dir) = (&self.context.fs, self.context.alloc_dirs.of(id));
+        let removed = fs.remove_all(&dir.whole()).await;
+        let removed = removed.and(fs.remove_all(&dir.private().whole()).await);
         if let Err(error) = removed {
             tracing::warn!(
                 target: "client.gc", alloc_id = %id, error = &error as &dyn std::error::Error,

@@ -9,6 +9,7 @@ pub(crate) mod health_changes;
 pub(crate) mod lifecycle;
 pub(crate) mod manager;
 pub(crate) mod poller;
+pub(crate) mod private_files;
 pub mod runner;
 pub(crate) mod service_registration;
 pub(crate) mod sync;

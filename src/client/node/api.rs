@@ -148,12 +148,7 @@ impl NodeApi for Client {
             let reader = |alloc: AllocId| LogReader {
                 fs: self.context.fs.clone(),
                 clock: self.context.env.clock.clone(),
-                root: self
-                    .context
-                    .alloc_dir
-                    .join(alloc.to_string())
-                    .display()
-                    .to_string(),
+                root: self.context.alloc_dirs.of(alloc),
             };
             match open {
                 StreamOpen::Logs {
@@ -296,8 +291,8 @@ impl Client {
     pub(crate) async fn inside(&self, alloc: AllocId, path: &str) -> Result<RootedPath, NodeError> {
         let state = self.state(alloc)?;
         let escapes = || NodeError::BadRequest(format!("Path escapes the alloc directory: {path}"));
-        let root = self.context.alloc_dir.join(alloc.to_string());
-        let inside = RootedPath::new(root, path).map_err(|_| escapes())?;
+        let root = self.context.alloc_dirs.of(alloc);
+        let inside = root.following(path).map_err(|_| escapes())?;
         let check = |below: &Path| {
             if is_secret(&state.alloc, below) {
                 let text = format!("Reading secret file prohibited: {path}");

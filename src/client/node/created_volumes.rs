@@ -11,8 +11,9 @@ use uuid::Uuid;
 
 use super::fingerprint::NodeConfig;
 use crate::state_db::StateDb;
-use tumen_env::files::alloc_fs::{AllocFs, FsError, RootedPath, TreeEntry, TreeEntryKind};
+use tumen_env::files::alloc_fs::{AllocFs, FsError, TreeEntry, TreeEntryKind};
 use tumen_env::files::store::StoreError;
+use tumen_env::real::host_files;
 use tumen_model::volume::{CreatedVolume, HostVolume};
 
 /// The plugin that makes directories.
@@ -98,7 +99,7 @@ impl CreatedVolumes {
         match volume.plugin.as_str() {
             MKDIR => self.make_dir(&mut volume).await?,
             "" => {
-                let found = self.fs.stat(&RootedPath::new(&volume.path, "")?).await;
+                let found = self.fs.stat(&host_files::below(&volume.path, "")?).await;
                 if !volume.path.starts_with('/') || !found.is_ok_and(|found| found.is_dir) {
                     let path = &volume.path;
                     let text = format!("this node has no directory {path:?}");
@@ -138,7 +139,7 @@ impl CreatedVolumes {
             gid: number("gid", 10, 0)?,
             modified: volume.created.0,
         };
-        let dir = RootedPath::new(&self.dir, &volume.id.to_string())?;
+        let dir = host_files::below(&self.dir, &volume.id.to_string())?;
         self.fs.create_dir_all(&dir, entry.mode).await?;
         self.fs.restore_entry(&dir, &entry).await?;
         volume.path = dir.joined().display().to_string();
@@ -152,7 +153,7 @@ impl CreatedVolumes {
         let at = volumes.iter().position(|volume| volume.id == id);
         let volume = volumes.remove(at.ok_or(VolumeError::Unknown)?);
         if volume.plugin == MKDIR {
-            let dir = RootedPath::new(&self.dir, &id.to_string())?;
+            let dir = host_files::below(&self.dir, &id.to_string())?;
             self.fs.remove_all(&dir).await?;
         }
         state_db.set_volumes(&volumes).await?;

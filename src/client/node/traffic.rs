@@ -1,7 +1,6 @@
 //! Collects what the ingress and the sidecar proxies of this node have counted.
 
 use crate::Client;
-use tumen_env::files::alloc_fs::RootedPath;
 use tumen_env::telemetry::metrics::Observed;
 use tumen_model::AllocId;
 use tumen_model::job::connect::{MeshService, proxy_config};
@@ -50,8 +49,10 @@ impl Client {
 
     /// `None`: the proxy has not started yet, or is of a version that reports nothing.
     async fn reported(&self, alloc: AllocId, task: &str) -> Option<Vec<PeerTraffic>> {
-        let root = self.context.alloc_dir.join(alloc.to_string());
-        let file = RootedPath::new(root, &format!("{task}/secrets/{}", PeerTraffic::FILE)).ok()?;
+        let root = self.context.alloc_dirs.of(alloc);
+        let file = root
+            .at(&format!("{task}/secrets/{}", PeerTraffic::FILE))
+            .ok()?;
         serde_json::from_slice(&self.context.fs.read(&file, 0, FILE_MAX).await.ok()?).ok()
     }
 }

@@ -5,4 +5,5 @@ pub(crate) mod restart;
 pub(crate) mod runner;
 pub(crate) mod state;
 pub(crate) mod templates;
+pub(crate) mod users;
 pub(crate) mod vault;

@@ -77,6 +77,7 @@ pub struct TaskRunner {
     pub driver: Option<Arc<dyn Driver>>,
     pub max_kill_timeout: Duration,
     pub artifacts: Arc<ArtifactOptions>,
+    pub users: Arc<crate::UserRules>,
     pub state: TaskStateMachine,
     pub handle: Option<TaskHandle>,
     /// Becomes true once the servers are known to want the allocation.
@@ -373,6 +374,7 @@ impl TaskRunner {
             env: self.env.clone(),
             fs: self.fs.clone(),
             artifacts: self.artifacts.clone(),
+            users: self.users.clone(),
             driver,
             node: self.node.clone(),
             alloc: self.alloc.clone(),

@@ -16,7 +16,7 @@ fn with_data(n: u128, previous: Option<AllocId>) -> Allocation {
 }
 
 fn file(alloc: &Allocation, path: &str) -> RootedPath {
-    RootedPath::new("/allocs", &format!("{}/{path}", alloc.id)).unwrap()
+    RootedPath::new(format!("/allocs/{}", alloc.id), path).unwrap()
 }
 
 /// Runs an allocation that leaves a file in its data.

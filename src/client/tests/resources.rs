@@ -27,3 +27,15 @@ fn a_task_gets_what_the_scheduler_granted() {
     };
     assert_eq!(resources, expected);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_task_does_not_start_as_a_denied_user() {
+    let node = TestNode::new(61);
+    let (_client, _token) = node.start_client().await;
+    let mut web = alloc(1, "service", json!({}));
+    Arc::make_mut(&mut web.job).spec.groups[0].tasks[0].user = "root".to_string();
+    node.servers.place(web.clone());
+    let refused = |e: &tumen_model::TaskEvent| e.message.contains("user.denylist");
+    node.until_event(&web, "it is refused", refused).await;
+    node.until(web.id, AllocClientStatus::Failed).await;
+}

@@ -51,7 +51,7 @@ impl TestNode {
         String::from_utf8(bytes).unwrap()
     }
 
-    async fn until_event(
+    pub(super) async fn until_event(
         &self,
         alloc: &Allocation,
         what: &str,

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 
 use super::options::DockerOptions;
+use tumen_env::real::host_files;
 use tumen_env::{Clock, timeout};
 use tumen_model::job::driver_config::DockerAuth;
 
@@ -169,7 +170,7 @@ fn read_file(options: &DockerOptions) -> Result<ConfigFile, String> {
     let Some(path) = options.auth_config.clone().or_else(default_path) else {
         return Ok(ConfigFile::default());
     };
-    let text = match std::fs::read_to_string(&path) {
+    let text = match host_files::read_to_string(&path) {
         Ok(text) => text,
         Err(error)
             if error.kind() == std::io::ErrorKind::NotFound && options.auth_config.is_none() =>

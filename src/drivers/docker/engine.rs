@@ -22,6 +22,7 @@ use tokio::net::{TcpStream, UnixStream};
 use super::options::EngineKind;
 use tumen_env::TaskSet;
 use tumen_env::net::http1;
+use tumen_env::real::host_files;
 use tumen_model::error_chain;
 
 /// The default socket of the engine.
@@ -139,6 +140,16 @@ pub(super) struct Engine {
 }
 
 impl Engine {
+    /// The process that listens on the engine's socket, if this one can see it.
+    pub(super) async fn process(&self) -> Result<Option<i32>, EngineError> {
+        let Endpoint::Unix(path) = &self.endpoint else {
+            return Ok(None);
+        };
+        let peer = UnixStream::connect(path).await.and_then(|s| s.peer_cred());
+        let peer = peer.map_err(|e| self.unreachable(&e))?;
+        Ok(peer.pid().filter(|pid| *pid > 0))
+    }
+
     /// The Docker engine at `endpoint`: `unix://…`, `tcp://…`, or empty for the default socket. If
     /// there can be none, every request explains why.
     pub(super) fn new(endpoint: &str, tasks: TaskSet) -> Self {
@@ -240,6 +251,7 @@ impl Engine {
     }
 
     /// Like [`Engine::send`], but without a timeout.
+    #[expect(clippy::disallowed_methods, reason = "a real engine is not simulated")]
     pub(super) async fn send_and_wait(
         &self,
         method: Method,
@@ -334,6 +346,10 @@ impl Engine {
 }
 
 /// Waits for a response for [`RESPONSE_TIMEOUT`].
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the connection to a real engine has no Clock"
+)]
 async fn with_timeout<T>(
     response: impl Future<Output = Result<T, EngineError>>,
 ) -> Result<T, EngineError> {
@@ -359,8 +375,8 @@ fn is_connecting(kind: io::ErrorKind) -> bool {
 /// The name of the group that may use the socket.
 fn group_of(path: &Path) -> String {
     use std::os::unix::fs::MetadataExt;
-    let gid = std::fs::metadata(path).map(|m| m.gid().to_string());
-    let groups = std::fs::read_to_string("/etc/group").unwrap_or_default();
+    let gid = host_files::metadata(path).map(|m| m.gid().to_string());
+    let groups = host_files::read_to_string("/etc/group").unwrap_or_default();
     let named = gid.ok().and_then(|gid| {
         groups.lines().find_map(|line| {
             let mut parts = line.split(':');

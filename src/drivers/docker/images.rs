@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 
 use super::options::EngineKind;
+use tumen_env::real::host_files;
 
 pub(super) struct Images {
     path: PathBuf,
@@ -27,7 +28,7 @@ impl Images {
     /// as empty, so its images are kept.
     pub(super) fn open(dir: &Path, kind: EngineKind) -> Self {
         let path = dir.join(format!("{}-images.json", kind.name()));
-        let pulled = match std::fs::read(&path) {
+        let pulled = match host_files::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
                 tracing::warn!(
                     target: "docker", path = %path.display(), %error,
@@ -103,8 +104,8 @@ impl Images {
 
     fn save(&self, pulled: &BTreeSet<String>) -> io::Result<()> {
         let temporary = self.path.with_extension("new");
-        std::fs::write(&temporary, serde_json::to_vec(pulled)?)?;
-        std::fs::rename(&temporary, &self.path)
+        host_files::write(&temporary, serde_json::to_vec(pulled)?)?;
+        host_files::rename(&temporary, &self.path)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Watches, recovers, stops and removes containers.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use super::container::Container;
 use super::engine::{EngineError, RESPONSE_TIMEOUT, escaped};
 use super::inspect::Inspect;
 use super::log_collector::LogCollector;
-use super::{Inner, container_of, failed};
+use super::{Inner, container_of, failed, sources};
 use crate::{DriverError, TaskHandle};
+use tumen_env::files::alloc_dir::AllocDir;
 use tumen_env::timeout;
 
 /// How long to wait for the end of a container's output before the container is removed.
@@ -184,6 +186,9 @@ impl Inner {
         }
         if self.options.gc_container {
             self.remove_container(id).await?;
+        }
+        if let Ok((dir, _)) = AllocDir::above_saved(Path::new(&handle.logs.dir), 2) {
+            sources::release(&dir, &handle.task);
         }
         if self.containers.lock().remove(id).is_some() {
             self.images.release(image);

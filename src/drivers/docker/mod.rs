@@ -11,8 +11,6 @@
 //! Several agents may share an engine, also with Nomad. So the driver removes only containers with
 //! this node's id and images that this node pulled.
 
-#![allow(clippy::disallowed_methods, reason = "a real driver")]
-
 mod auth;
 mod cleanup;
 pub mod commands;
@@ -33,6 +31,7 @@ mod options;
 mod pause;
 mod pull;
 mod shared_network;
+mod sources;
 mod start;
 mod stats;
 #[cfg(test)]
@@ -64,6 +63,7 @@ use images::Images;
 use node_bridge::NodeBridge;
 pub use options::{DockerOptions, EngineKind};
 use pull::Puller;
+use tumen_env::real::host_files;
 use tumen_env::{Clock, TaskSet, timeout};
 use tumen_model::AllocId;
 use tumen_model::cluster::cores::CoreSet;
@@ -293,7 +293,7 @@ impl Driver for DockerDriver {
         let kept = match (self.inner.find(handle), cpuset_root()) {
             (Ok(container), Some(root)) => {
                 let mut groups = stats::cgroup_paths(&root, &container.id).into_iter();
-                let group = groups.find(|group| group.exists());
+                let group = groups.find(|group| host_files::exists(group));
                 group.map_or(Ok(()), |group| keep_off(&group, taken))
             }
             // The container has ended, or cgroups are not visible here.

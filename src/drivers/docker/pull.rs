@@ -1,7 +1,6 @@
 //! Pulls images. Tasks that need the same image at the same time share one pull.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -161,16 +160,12 @@ impl Puller {
     }
 
     /// Loads an image from a tar archive.
-    pub(super) async fn load(&self, archive: &Path) -> Result<(), StartError> {
+    pub(super) async fn load(&self, name: &str, file: std::fs::File) -> Result<(), StartError> {
         use futures_util::StreamExt;
         let failed = |why: String| {
-            StartError::recoverable(format!(
-                "Failed to load image from {}: {why}",
-                archive.display()
-            ))
+            StartError::recoverable(format!("Failed to load image from {name}: {why}"))
         };
-        let file = tokio::fs::File::open(archive).await;
-        let file = file.map_err(|e| failed(e.to_string()))?;
+        let file = tokio::fs::File::from_std(file);
         // A failed read fails the load, so no incomplete image is loaded.
         let body = tokio_util::io::ReaderStream::new(file);
         let api = self.engine.api().map_err(|e| failed(e.to_string()))?;

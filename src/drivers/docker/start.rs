@@ -1,6 +1,5 @@
 //! Starts a task: gets its image, creates its container and starts it, with retries.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +9,10 @@ use super::auth::Reference;
 use super::create::{self, CreateRequest};
 use super::engine::EngineError;
 use super::inspect::Inspect;
-use super::{Inner, labels};
+use super::{Inner, labels, sources};
 use crate::{DriverState, EventSink, StartError, TaskHandle, TaskSpec};
+use tumen_env::real::host_files;
+use tumen_model::error_chain;
 use tumen_model::job::driver_config::{DockerConfig, DriverConfig};
 
 /// How many times a request that fails for a temporary reason is sent.
@@ -53,7 +54,7 @@ impl Inner {
             config,
             options: &self.options,
             node: &self.node,
-            cgroup_v1: !Path::new("/sys/fs/cgroup/cgroup.controllers").exists(),
+            cgroup_v1: !host_files::exists("/sys/fs/cgroup/cgroup.controllers"),
         };
         // Refuse what this node does not allow before pulling an image.
         create.body().map_err(StartError::fatal)?;
@@ -83,6 +84,7 @@ impl Inner {
         });
         self.images.release(&config.image);
         if result.is_err() {
+            sources::release(spec.dirs.dir(), &spec.task);
             if create.bridge.is_some() {
                 self.check_bridge_again().await;
             }
@@ -100,12 +102,8 @@ impl Inner {
     ) -> Result<Created, StartError> {
         let config = create.config;
         if !config.load.is_empty() {
-            let dirs = &create.spec.dirs;
-            let mut archive = dirs.local.join(&config.load);
-            if !archive.exists() {
-                archive = dirs.task.join(&config.load);
-            }
-            self.puller.load(&archive).await?;
+            let archive = create.image_archive().map_err(StartError::recoverable)?;
+            self.puller.load(&config.load, archive).await?;
         } else if config.force_pull || Reference::parse(&config.image).is_latest() {
             self.puller.pull(config, &self.options, events).await?;
         }
@@ -132,8 +130,11 @@ impl Inner {
                 name: Some(name.to_string()),
                 ..CreateContainerOptions::default()
             };
-            // Built again for each attempt: other tasks may have changed links in its paths.
-            let body = create.body().map_err(CreateError::NotAllowed)?;
+            // Again for each attempt: other tasks may have changed links in its paths.
+            let mut body = create.body().map_err(CreateError::NotAllowed)?;
+            let engine = self.engine.process().await.map_err(CreateError::Engine)?;
+            let opened = sources::prepare(&mut body, create.spec, &self.options, engine);
+            opened.map_err(|error| CreateError::NotAllowed(error_chain(&error)))?;
             let created = docker.create_container(Some(options), body).await;
             let error = match created {
                 Ok(created) => {

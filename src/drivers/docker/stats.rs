@@ -10,6 +10,7 @@ use serde::Deserialize;
 use super::engine::{Engine, EngineError};
 use super::{CGROUP_PARENT, Inner, failed};
 use crate::{DriverError, TaskHandle};
+use tumen_env::real::host_files;
 use tumen_model::Timestamp;
 use tumen_rpc::node::TaskStats;
 
@@ -61,7 +62,7 @@ impl Sample {
     /// Reads the files of the container's cgroup; `None` if they were not found.
     pub(super) fn from_files(container: &str, at: i64) -> Option<Self> {
         let root = Path::new(CGROUPS);
-        if root.join("cgroup.controllers").exists() {
+        if host_files::exists(root.join("cgroup.controllers")) {
             Self::from_v2(&cgroup_paths(root, container), at)
         } else {
             Self::from_v1(root, container, at)
@@ -72,7 +73,7 @@ impl Sample {
     fn from_v1(root: &Path, container: &str, at: i64) -> Option<Self> {
         let dir = |controller: &str| {
             let found = cgroup_paths(&root.join(controller), container);
-            found.into_iter().find(|p| p.exists())
+            found.into_iter().find(|p| host_files::exists(p))
         };
         let (memory, account) = (dir("memory")?, dir("cpuacct")?);
         let memory_stat = fields(&memory.join("memory.stat"));
@@ -97,7 +98,7 @@ impl Sample {
 
     /// Reads cgroup version 2, with one tree.
     fn from_v2(cgroup_paths: &[PathBuf], at: i64) -> Option<Self> {
-        let dir = cgroup_paths.iter().find(|p| p.exists())?;
+        let dir = cgroup_paths.iter().find(|p| host_files::exists(p))?;
         let (cpu, memory) = (
             fields(&dir.join("cpu.stat")),
             fields(&dir.join("memory.stat")),
@@ -228,12 +229,12 @@ pub(super) fn cgroup_paths(root: &Path, container: &str) -> Vec<PathBuf> {
 }
 
 fn number(file: &Path) -> Option<u64> {
-    std::fs::read_to_string(file).ok()?.trim().parse().ok()
+    host_files::read_to_string(file).ok()?.trim().parse().ok()
 }
 
 /// Parses a file of `key value` lines.
 fn fields(file: &Path) -> BTreeMap<String, u64> {
-    let text = std::fs::read_to_string(file).unwrap_or_default();
+    let text = host_files::read_to_string(file).unwrap_or_default();
     let pair = |line: &str| {
         let (key, value) = line.split_once(' ')?;
         Some((key.to_string(), value.trim().parse().ok()?))

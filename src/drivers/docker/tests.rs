@@ -197,13 +197,16 @@ async fn a_link_created_during_a_pull_is_refused() {
     let driver = driver_of(&fake, &dir);
     let json = r#"{"image": "i:1", "volumes": ["local/x:/x"]}"#;
     let spec = spec(dir.path().join("a1"), config(NAME, json));
-    std::fs::create_dir_all(&spec.dirs.local).unwrap();
+    for dir in [&spec.dirs.local, &spec.dirs.secrets, &spec.dirs.logs()] {
+        std::fs::create_dir_all(dir).unwrap();
+    }
     let link = spec.dirs.local.join("x");
     let respond = |route: &str| {
         if route.contains("/containers/create") {
             return (404, r#"{"message": "no such image"}"#.into());
         }
         if route.contains("/images/create") {
+            std::fs::remove_dir(&link).unwrap();
             std::os::unix::fs::symlink("/", &link).unwrap();
         }
         (200, "{}".into())
@@ -211,7 +214,7 @@ async fn a_link_created_during_a_pull_is_refused() {
     let (events, _) = EventSink::new();
     let started = fake.serve(respond, driver.start(spec, events)).await;
     let why = started.unwrap_err().message;
-    assert!(why.starts_with("volumes are not enabled"), "{why}");
+    assert!(why.ends_with("leads out of its directory"), "{why}");
 }
 
 #[tokio::test]

@@ -5,7 +5,6 @@
 //! limits the agent's service does not reach its tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::pinning::{inherit_cpuset, keep_off};
 use crate::TaskResources;
+use tumen_env::real::host_files;
 use tumen_env::real::{MountEntry, own_mounts};
 use tumen_model::cluster::cores::{self, CoreSet};
 
@@ -100,7 +100,9 @@ impl Hierarchies {
     /// Finds the trees, or explains why tasks cannot be limited here.
     pub(super) fn find() -> Result<Self, String> {
         let mounts = own_mounts().map_err(|e| format!("could not read the mounts: {e}"))?;
-        Self::among(&mounts, |file| fs::read_to_string(file).unwrap_or_default())
+        Self::among(&mounts, |file| {
+            host_files::read_to_string(file).unwrap_or_default()
+        })
     }
 
     fn among(mounts: &[MountEntry], read: impl Fn(&Path) -> String) -> Result<Self, String> {
@@ -138,7 +140,7 @@ impl Hierarchies {
             Self::V1(_) => self.group(parent).create(None),
             Self::V2(root) => {
                 delegate(root)?;
-                fs::create_dir_all(root.join(parent))?;
+                host_files::create_dir_all(root.join(parent))?;
                 delegate(&root.join(parent))
             }
         };
@@ -212,7 +214,10 @@ impl Hierarchies {
                 found.collect()
             }
         };
-        match dirs.iter().find(|dir| !dir.join("cgroup.procs").exists()) {
+        match dirs
+            .iter()
+            .find(|dir| !host_files::exists(dir.join("cgroup.procs")))
+        {
             Some(missing) => Err(format!("there is no cgroup {}", missing.display())),
             None => Ok(Some(Cgroup { dirs, own: false })),
         }
@@ -223,7 +228,7 @@ impl Hierarchies {
 /// which shows when a limit is set.
 fn delegate(dir: &Path) -> io::Result<()> {
     let file = dir.join("cgroup.subtree_control");
-    let enabled = fs::read_to_string(&file)?;
+    let enabled = host_files::read_to_string(&file)?;
     for (controller, is_needed) in [
         ("cpu", true),
         ("memory", true),
@@ -231,7 +236,7 @@ fn delegate(dir: &Path) -> io::Result<()> {
         (CPUSET, false),
     ] {
         if !enabled.split_whitespace().any(|c| c == controller) {
-            let written = fs::write(&file, format!("+{controller}"));
+            let written = host_files::write(&file, format!("+{controller}"));
             if is_needed {
                 written?;
             }
@@ -247,7 +252,7 @@ impl Cgroup {
             return Ok(());
         }
         for dir in &self.dirs {
-            fs::create_dir_all(dir)?;
+            host_files::create_dir_all(dir)?;
             inherit_cpuset(dir)?;
         }
         let Some(limits) = limits else {
@@ -276,13 +281,13 @@ impl Cgroup {
 
     fn file(&self, name: &str) -> Option<PathBuf> {
         let mut files = self.dirs.iter().map(|dir| dir.join(name));
-        files.find(|file| file.exists())
+        files.find(|file| host_files::exists(file))
     }
 
     fn set(&self, name: &str, value: &str) -> io::Result<()> {
         let file = self.file(name);
         let file = file.ok_or_else(|| io::Error::other(format!("there is no {name}")))?;
-        fs::write(&file, value)
+        host_files::write(&file, value)
             .map_err(|e| io::Error::new(e.kind(), format!("could not set {name}: {e}")))
     }
 
@@ -302,7 +307,7 @@ impl Cgroup {
     /// Moves a process into the group; [`THIS_PROCESS`] needs no number.
     pub(super) fn add(&self, pid: u32) -> io::Result<()> {
         for dir in &self.dirs {
-            fs::write(dir.join("cgroup.procs"), pid.to_string())?;
+            host_files::write(dir.join("cgroup.procs"), pid.to_string())?;
         }
         Ok(())
     }
@@ -310,7 +315,7 @@ impl Cgroup {
     /// The processes in the group; `None` if it also holds others than the task's.
     pub(super) fn processes(&self) -> Option<BTreeSet<i32>> {
         let dir = self.dirs.first().filter(|_| self.own)?;
-        let text = fs::read_to_string(dir.join("cgroup.procs")).ok()?;
+        let text = host_files::read_to_string(dir.join("cgroup.procs")).ok()?;
         Some(text.lines().filter_map(|pid| pid.parse().ok()).collect())
     }
 
@@ -329,7 +334,7 @@ impl Cgroup {
     pub(super) fn had_oom_kill(&self) -> bool {
         let files = ["memory.events", "memory.oom_control"];
         let texts = files.iter().filter_map(|name| self.file(name));
-        let texts = texts.filter_map(|file| fs::read_to_string(file).ok());
+        let texts = texts.filter_map(|file| host_files::read_to_string(file).ok());
         let count = |text: String| {
             let mut counts = text.lines().filter_map(|l| l.strip_prefix("oom_kill "));
             counts.any(|count| count.trim() != "0")
@@ -340,7 +345,7 @@ impl Cgroup {
     /// Removes the group, if it is the task's own and empty.
     pub(super) fn remove(&self) {
         for dir in self.dirs.iter().filter(|_| self.own) {
-            match fs::remove_dir(dir) {
+            match host_files::remove_dir(dir) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => tracing::debug!(
                     target: "exec", dir = %dir.display(), %error, "could not remove a cgroup"
                 ),
@@ -352,6 +357,8 @@ impl Cgroup {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn mount(kind: &str, path: &str, options: &str) -> MountEntry {

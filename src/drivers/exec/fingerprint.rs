@@ -1,7 +1,6 @@
 //! Finds out whether tasks can run here.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, SystemTime};
@@ -11,6 +10,7 @@ use tokio::process::Command;
 use super::cgroup::Hierarchies;
 use super::{ExecDriver, Kind, isolation};
 use crate::DriverFingerprint;
+use tumen_env::real::host_files;
 use tumen_env::timeout;
 
 /// How long `java -version` may take.
@@ -74,8 +74,11 @@ pub(super) struct Java {
 async fn find_java(last: Option<Java>) -> Option<Java> {
     let path = std::env::var_os("PATH")?;
     let mut programs = std::env::split_paths(&path).map(|dir| dir.join("java"));
-    let program = fs::canonicalize(programs.find(|program| program.is_file())?).ok()?;
-    let modified = fs::metadata(&program).and_then(|m| m.modified()).ok();
+    let program =
+        host_files::canonicalize(programs.find(|program| host_files::is_file(program))?).ok()?;
+    let modified = host_files::metadata(&program)
+        .and_then(|m| m.modified())
+        .ok();
     if let Some(last) = last.filter(|l| l.program == program && l.modified == modified) {
         return Some(last);
     }

@@ -1,48 +1,36 @@
 //! Decides how a task is launched: its command, user, cgroup and isolation.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
-use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
 use serde::{Deserialize, Serialize};
 
 use super::cgroup::{Cgroup, CgroupSpec, Hierarchies, Limits};
 use super::isolation::IsolationSpec;
 use super::isolation::capabilities::Capabilities;
-use super::isolation::root::{HostMount, RootSpec};
+use super::isolation::root::{HostMount, MountSource, RootSpec};
 use super::users::{self, User};
-use super::{ExecDriver, Kind, NamespaceMode, PROGRAM, TaskContext};
+use super::{ExecDriver, ExecOptions, Kind, NamespaceMode, PROGRAM, TaskContext};
 use crate::{LogTarget, StartError, TaskDirs, TaskSpec};
-use tumen_env::real::original_file_limit;
-use tumen_model::acl::identity::INTRO_TOKEN;
+use tumen_env::files::alloc_fs::FsError;
+use tumen_env::real::{Opened, host_files, original_file_limit};
 use tumen_model::cluster::cores::CoreSet;
 use tumen_model::job::connect::PROXY_COMMAND;
 use tumen_model::job::driver_config::{DriverConfig, ExecConfig, RawExecConfig};
 use tumen_model::scheduling::resources::Dns;
+use tumen_model::text::secrets::is_secret_variable;
 use tumen_model::volume::Propagation;
+use tumen_model::{error_chain, glob};
 
 /// The user of isolated tasks without another one.
 const UNPRIVILEGED: &str = "nobody";
-/// Environment variables of the agent that tasks do not inherit.
-const HIDDEN_ENV: [&str; 13] = [
-    "AWS_ACCESS_KEY_ID",
-    "AWS_SECRET_ACCESS_KEY",
-    "AWS_SESSION_TOKEN",
-    "CONSUL_HTTP_TOKEN",
-    "CONSUL_TOKEN",
-    "GOOGLE_APPLICATION_CREDENTIALS",
-    INTRO_TOKEN,
-    "NOMAD_LICENSE",
-    "NOMAD_TOKEN",
+/// Environment variables of the agent that tasks never inherit, besides its secrets.
+const HIDDEN_ENV: [&str; 2] = [
     // A task must not notify systemd in the agent's place.
     "NOTIFY_SOCKET",
     // An agent that runs as a task does not belong to the testnet of this one.
     "TUMEN_FAULTS",
-    "TUMEN_TOKEN",
-    "VAULT_TOKEN",
 ];
 
 /// What a supervisor starts.
@@ -152,15 +140,16 @@ impl ExecDriver {
         let pids = mode(&config.pid_mode, self.options.default_pid_mode);
         let ipc = mode(&config.ipc_mode, self.options.default_ipc_mode);
         let shared = spec.shared_network.as_ref().map(|n| n.resolv_conf.clone());
-        let resolv_conf = match shared.filter(|file| file.is_file()) {
+        let resolv_conf = match shared.filter(|file| host_files::is_file(file)) {
             Some(file) => Some(file),
             None => write_resolv_conf(spec.dns.as_ref(), dir).map_err(|e| {
                 StartError::recoverable(format!("could not write the task's resolv.conf: {e}"))
             })?,
         };
+        let invalid = |error: FsError| StartError::fatal(error_chain(&error));
         let root = RootSpec {
-            dir: spec.dirs.task.clone(),
-            mounts: self.mounts(spec),
+            dir: spec.dirs.own("").map_err(invalid)?,
+            mounts: self.mounts(spec).map_err(invalid)?,
             resolv_conf,
             host_ipc: ipc == NamespaceMode::Host,
             no_network: spec.no_network,
@@ -222,21 +211,18 @@ impl ExecDriver {
 
     /// The environment of the task, with variables of the agent.
     fn environment(&self, spec: &TaskSpec, denied: &[String]) -> BTreeMap<String, String> {
-        let denied = denied.iter().chain(&self.options.denied_envvars);
-        let is_hidden =
-            |name: &str| HIDDEN_ENV.contains(&name) || denied.clone().any(|d| d == name);
         let mut env: BTreeMap<String, String> = std::env::vars_os()
             .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
-            .filter(|(name, _)| !is_hidden(name))
+            .filter(|(name, _)| is_inherited(name, &self.options, denied))
             .collect();
         env.extend(spec.env.clone());
         env
     }
 
     /// What an isolated task sees of the host, parents first.
-    fn mounts(&self, spec: &TaskSpec) -> Vec<HostMount> {
-        let mount = |source: &Path, target: &str, read_only| HostMount {
-            source: source.to_path_buf(),
+    fn mounts(&self, spec: &TaskSpec) -> Result<Vec<HostMount>, FsError> {
+        let mount = |source: MountSource, target: &str, read_only| HostMount {
+            source,
             target: target.into(),
             read_only,
             optional: false,
@@ -245,26 +231,40 @@ impl ExecDriver {
         let system = self.options.chroot_env.iter();
         let system = system.map(|(source, target)| HostMount {
             optional: true,
-            ..mount(source, &target.display().to_string(), true)
+            ..mount(
+                MountSource::Host(source.clone()),
+                &target.display().to_string(),
+                true,
+            )
         });
         let mut all: Vec<HostMount> = system.collect();
         all.sort_by(|a, b| a.target.cmp(&b.target));
+        let shared = |path| spec.dirs.dir().at(path).map(MountSource::Alloc);
         if spec.has_secrets_mount {
-            all.push(mount(&spec.dirs.secrets, "/secrets", false));
+            let secrets = MountSource::Alloc(spec.dirs.own("secrets")?);
+            all.push(mount(secrets, "/secrets", false));
         }
-        all.push(mount(&spec.dirs.alloc, "/alloc", false));
+        all.push(mount(shared("alloc")?, "/alloc", false));
         // Tasks must not change the log files that the agent writes.
-        all.push(mount(&spec.dirs.logs(), "/alloc/logs", true));
+        all.push(mount(shared("alloc/logs")?, "/alloc/logs", true));
         all.extend(spec.volumes.iter().map(|volume| HostMount {
             propagation: volume.mount.propagation,
             ..mount(
-                Path::new(&volume.source),
+                MountSource::Host(volume.source.clone().into()),
                 &volume.mount.destination,
                 volume.mount.read_only,
             )
         }));
-        all
+        Ok(all)
     }
+}
+
+/// Whether a task gets a variable of the agent. `denied` are the patterns of its job.
+fn is_inherited(name: &str, options: &ExecOptions, denied: &[String]) -> bool {
+    let of_node = options.env_denylist.iter().chain(&options.denied_envvars);
+    !is_secret_variable(name)
+        && !HIDDEN_ENV.contains(&name)
+        && !of_node.chain(denied).any(|pattern| glob(pattern, name))
 }
 
 /// The existing cgroup that a job names.
@@ -285,31 +285,30 @@ fn own_file(dirs: &TaskDirs, root: &Path, command: &str) -> Option<PathBuf> {
     } else {
         vec![Path::new("local").join(command), command.to_path_buf()]
     };
-    let found = files
-        .into_iter()
-        .find(|file| dirs.task.join(file).is_file())?;
-    if let Err(error) = make_executable(&dirs.task, &found) {
-        tracing::debug!(
-            target: "exec", file = %found.display(), %error, "could not make a command executable"
-        );
-    }
-    Some(found)
+    files.into_iter().find(|file| {
+        let Some(path) = dirs.locate(file) else {
+            return false;
+        };
+        match dirs.open(&path) {
+            Ok(found) if found.is_file() => {
+                make_executable(&found, file);
+                true
+            }
+            // A link to a program elsewhere, which is the task's to follow.
+            Err(FsError::Escapes(_)) => true,
+            Ok(_) | Err(_) => false,
+        }
+    })
 }
 
-/// Adds the permission to execute a file. The task could have replaced it by a link, which is only
-/// followed inside the directory.
-fn make_executable(dir: &Path, file: &Path) -> io::Result<()> {
-    let look = OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let dir = rustix::fs::openat(CWD, dir, look, Mode::empty())?;
-    let inside = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-    let read = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
-    let file: OwnedFd = rustix::fs::openat2(&dir, file, read, Mode::empty(), inside)?;
-    let mode = Mode::from_raw_mode(rustix::fs::fstat(&file)?.st_mode);
-    let executable = mode | Mode::XUSR | Mode::XGRP | Mode::XOTH;
-    if mode != executable {
-        rustix::fs::fchmod(&file, executable)?;
+fn make_executable(file: &Opened, name: &Path) {
+    if file.mode() & 0o111 != 0o111
+        && let Err(error) = file.set_mode(file.mode() & 0o777 | 0o111)
+    {
+        tracing::debug!(
+            target: "exec", file = %name.display(), %error, "could not make a command executable"
+        );
     }
-    Ok(())
 }
 
 /// The command for an isolated task: a file of the task or of its volumes, or else a name that is
@@ -323,7 +322,7 @@ fn command_inside(spec: &TaskSpec, command: &str) -> String {
         return command.to_string();
     }
     let mut volumes = spec.volumes.iter();
-    let volume = volumes.find(|v| Path::new(&v.source).join(command).is_file());
+    let volume = volumes.find(|v| host_files::is_file(Path::new(&v.source).join(command)));
     volume.map_or_else(
         || command.to_string(),
         |volume| format!("{}/{command}", volume.mount.destination),
@@ -336,12 +335,13 @@ fn write_resolv_conf(dns: Option<&Dns>, dir: &Path) -> io::Result<Option<PathBuf
         return Ok(None);
     };
     let file = dir.join("resolv.conf");
-    fs::write(&file, dns.resolv_conf())?;
+    host_files::write(&file, dns.resolv_conf())?;
     Ok(Some(file))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
@@ -361,6 +361,28 @@ mod tests {
         assert_eq!((find("true"), find("/bin/true")), (None, None));
         let mode = fs::metadata(dirs.task.join("run")).unwrap().permissions();
         assert_eq!(mode.mode() & 0o111, 0o111);
+    }
+
+    #[test]
+    fn tasks_inherit_no_secret_of_the_agent() {
+        let mut options = ExecOptions::default();
+        let denied = ["MY_*".to_string()];
+        for name in ["VAULT_TOKEN", "AWS_SECRET_ACCESS_KEY", "MY_KEY"] {
+            assert!(!is_inherited(name, &options, &denied), "{name}");
+        }
+        options.env_denylist = vec!["OTHER".to_string()];
+        for name in [
+            "TUMEN_JOIN_TOKEN",
+            "NOMAD_TOKEN",
+            "NOMAD_HTTP_AUTH",
+            "NOMAD_CLIENT_INTRO_TOKEN",
+            "OTHER",
+        ] {
+            assert!(!is_inherited(name, &options, &[]), "{name}");
+        }
+        for name in ["PATH", "AWS_SECRET_ACCESS_KEY"] {
+            assert!(is_inherited(name, &options, &[]), "{name}");
+        }
     }
 
     /// The agent runs as root, and a task can create links.

@@ -14,6 +14,7 @@ mod oom;
 mod options;
 mod orphans;
 mod pinning;
+mod records;
 mod session;
 mod start;
 mod stats;
@@ -22,9 +23,8 @@ mod terminal;
 mod users;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,9 +43,10 @@ use crate::TaskPaths;
 use cgroup::Cgroup;
 use fingerprint::Java;
 use isolation::capabilities::Capabilities;
-use orphans::read_supervised;
+use records::{read, read_supervised};
 use stats::Sample;
 use supervisor::{EXIT_FILE, ExitRecord};
+use tumen_env::real::host_files;
 use tumen_env::{Clock, TaskSet, timeout};
 use tumen_model::cluster::cores::CoreSet;
 use tumen_model::job::connect::PROXY_DRIVER;
@@ -182,12 +183,12 @@ impl ExecDriver {
     fn recover_task(&self, handle: &TaskHandle) -> Result<(), DriverError> {
         let (supervisor, dir) = supervisor_of(handle)?;
         let gone = || DriverError::NotFound(format!("task {:?} is gone", handle.task));
-        let ended = dir.join(EXIT_FILE).exists();
+        let ended = read::<ExitRecord>(&dir, EXIT_FILE).is_some();
         if !ended && !supervisor.is_alive() {
             return Err(gone());
         }
         let process = read_supervised(&dir).ok_or_else(gone)?.process();
-        // `dir` is `private/supervisor` in the task's directory. Released versions wrote no context.
+        // The first versions wrote no context, and `dir` was two levels below the task's directory.
         let task_dir = || TaskContext {
             dir: dir.ancestors().nth(2).unwrap_or(&dir).to_path_buf(),
             ..TaskContext::default()
@@ -196,7 +197,7 @@ impl ExecDriver {
             process,
             sample: None,
             env: environment_of(process.pid),
-            context: read(&dir.join(CONTEXT_FILE)).unwrap_or_else(task_dir),
+            context: read(&dir, CONTEXT_FILE).unwrap_or_else(task_dir),
         };
         let mut all = self.running.lock();
         all.entry(key(handle)).or_insert(running);
@@ -209,7 +210,7 @@ impl ExecDriver {
             Err(error) => return ExitResult::unknown(error.to_string()),
         };
         wait_for_exit(&*self.clock, supervisor).await;
-        if let Some(exit) = read::<ExitRecord>(&dir.join(EXIT_FILE)) {
+        if let Some(exit) = read::<ExitRecord>(&dir, EXIT_FILE) {
             return ExitResult {
                 exit_code: exit.code,
                 signal: exit.signal,
@@ -270,13 +271,9 @@ fn send_signal(process: Process, name: &str) -> Result<(), DriverError> {
     sent.map_err(|e| DriverError::Failed(format!("could not signal {}: {e}", process.pid)))
 }
 
-fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Option<T> {
-    serde_json::from_slice(&fs::read(path).ok()?).ok()
-}
-
 /// The environment that a process was started with.
 fn environment_of(pid: i32) -> BTreeMap<String, String> {
-    let bytes = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+    let bytes = host_files::read(format!("/proc/{pid}/environ")).unwrap_or_default();
     let pairs = bytes.split(|b| *b == 0).filter_map(|pair| {
         let (key, value) = std::str::from_utf8(pair).ok()?.split_once('=')?;
         Some((key.to_string(), value.to_string()))

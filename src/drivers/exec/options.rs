@@ -19,6 +19,18 @@ const CHROOT: [&str; 9] = [
     "/usr",
 ];
 
+/// The default of `env.denylist`: the credentials of other programs.
+const ENV_DENYLIST: [&str; 8] = [
+    "AWS_ACCESS_KEY_ID",
+    "AWS_SECRET_ACCESS_KEY",
+    "AWS_SESSION_TOKEN",
+    "CONSUL_HTTP_TOKEN",
+    "CONSUL_TOKEN",
+    "GOOGLE_APPLICATION_CREDENTIALS",
+    "NOMAD_LICENSE",
+    "VAULT_TOKEN",
+];
+
 /// The settings of one driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecOptions {
@@ -30,6 +42,8 @@ pub struct ExecOptions {
     pub denied_host_gids: IdRanges,
     /// Environment variables of the agent that tasks do not inherit.
     pub denied_envvars: Vec<String>,
+    /// The same, for all drivers of the client.
+    pub env_denylist: Vec<String>,
     /// The files and directories of the host that isolated tasks see, with their paths there.
     pub chroot_env: BTreeMap<PathBuf, PathBuf>,
     /// The parent of the tasks' cgroups.
@@ -46,6 +60,7 @@ impl Default for ExecOptions {
             denied_host_uids: IdRanges::default(),
             denied_host_gids: IdRanges::default(),
             denied_envvars: Vec::new(),
+            env_denylist: ENV_DENYLIST.map(str::to_string).to_vec(),
             chroot_env: CHROOT.map(|dir| (dir.into(), dir.into())).into(),
             cgroup_parent: super::super::CGROUP_PARENT.to_string(),
         }

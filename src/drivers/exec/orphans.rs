@@ -1,11 +1,13 @@
 //! Finds and kills tasks that belong to no allocation of this node.
 
-use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use super::supervisor::{LaunchResult, PROCESS_FILE, SupervisedTask};
-use super::{KILL_MAX, read};
+use super::KILL_MAX;
+use super::records::{EARLIER, SUPERVISOR, read_earlier, read_supervised};
+use super::supervisor::SupervisedTask;
 use crate::process::{Process, wait_for_exit};
+use tumen_env::files::alloc_dir::PRIVATE;
+use tumen_env::real::host_files;
 use tumen_env::{Clock, timeout};
 
 /// Kills all tasks in `alloc_dir`, the parent of the allocations' directories, except those of the
@@ -15,26 +17,26 @@ pub async fn kill_orphans(
     alloc_dir: &Path,
     known: &[Process],
 ) -> Result<usize, String> {
-    let entries = |dir: &Path| {
-        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-        entries.map(|entry| entry.path()).collect::<Vec<_>>()
-    };
+    let own = task_dirs(&alloc_dir.join(PRIVATE));
+    let own = own.filter_map(|dir| read_supervised(&dir.join(SUPERVISOR)));
+    let earlier = task_dirs(alloc_dir).filter_map(|dir| read_earlier(&dir.join(EARLIER)));
+    let tasks: Vec<SupervisedTask> = own.chain(earlier).collect();
     let mut killed = 0;
-    for task_dir in entries(alloc_dir).iter().flat_map(|alloc| entries(alloc)) {
-        let task = read_supervised(&task_dir.join("private").join("supervisor"));
-        if let Some(task) = task.filter(|task| !known.contains(&task.supervisor())) {
+    for task in tasks {
+        if !known.contains(&task.supervisor()) {
             killed += usize::from(kill_supervised(clock, task).await?);
         }
     }
     Ok(killed)
 }
 
-/// The processes that the supervisor in `dir` has recorded.
-pub(super) fn read_supervised(dir: &Path) -> Option<SupervisedTask> {
-    match read(&dir.join(PROCESS_FILE))? {
-        LaunchResult::Running(task) => Some(task),
-        LaunchResult::Failed(_) => None,
-    }
+/// The entries two levels below a directory of the agent.
+fn task_dirs(parent: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = |dir: PathBuf| {
+        let entries = host_files::read_dir(dir).into_iter().flatten().flatten();
+        entries.map(|entry| entry.path())
+    };
+    entries(parent.to_owned()).flat_map(entries)
 }
 
 /// Kills a command and waits until its supervisor has ended. Returns whether the command was

@@ -1,13 +1,13 @@
 //! Pins tasks to their CPU cores, also where they have no cgroup that does, and keeps others off
 //! these cores.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use super::cgroup::Hierarchies;
+use tumen_env::real::host_files;
 use tumen_model::cluster::cores::{self, CoreSet};
 
 /// The file with the cores of a cgroup.
@@ -48,13 +48,22 @@ pub(super) fn pin(cores: &CoreSet) -> io::Result<()> {
 /// process before it has some.
 pub(super) fn inherit_cpuset(dir: &Path) -> io::Result<()> {
     // Only version 1 has this file.
-    let (Some(parent), true) = (dir.parent(), dir.join("cpuset.effective_cpus").exists()) else {
+    let (Some(parent), true) = (
+        dir.parent(),
+        host_files::exists(dir.join("cpuset.effective_cpus")),
+    ) else {
         return Ok(());
     };
     for name in ["cpuset.cpus", "cpuset.mems"] {
-        if fs::read_to_string(dir.join(name))?.trim().is_empty() {
+        if host_files::read_to_string(dir.join(name))?
+            .trim()
+            .is_empty()
+        {
             inherit_cpuset(parent)?;
-            fs::write(dir.join(name), fs::read_to_string(parent.join(name))?)?;
+            host_files::write(
+                dir.join(name),
+                host_files::read_to_string(parent.join(name))?,
+            )?;
         }
     }
     Ok(())
@@ -71,16 +80,16 @@ pub(crate) fn keep_off(group: &Path, taken: &CoreSet) -> io::Result<()> {
     let (Some(parent), file) = (group.parent(), group.join(CPUS)) else {
         return Ok(());
     };
-    if !file.exists() {
+    if !host_files::exists(&file) {
         return Ok(());
     }
     let read = |file: &Path| {
-        let text = fs::read_to_string(file)?;
+        let text = host_files::read_to_string(file)?;
         cores::parse(text.trim()).map_err(io::Error::other)
     };
     // Version 2 has both files, and the first may be empty.
     let effective = parent.join("cpuset.cpus.effective");
-    let all = if effective.exists() {
+    let all = if host_files::exists(&effective) {
         read(&effective)?
     } else {
         read(&parent.join(CPUS))?
@@ -90,11 +99,13 @@ pub(crate) fn keep_off(group: &Path, taken: &CoreSet) -> io::Result<()> {
     if is_right {
         return Ok(());
     }
-    fs::write(file, cores::text(&free))
+    host_files::write(file, cores::text(&free))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

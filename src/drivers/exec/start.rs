@@ -1,8 +1,6 @@
 //! Starts a task: prepares its directory and starts its supervisor.
 
-use std::fs;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -11,28 +9,34 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
 use super::launch::LaunchSpec;
-use super::orphans::{kill_supervised, read_supervised};
+use super::orphans::kill_supervised;
+use super::records::{EARLIER, SUPERVISOR, read_earlier, read_supervised};
 use super::supervisor::{
     EXIT_FILE, LaunchResult, PROCESS_FILE, SPEC_FILE, SUPERVISE, SupervisedTask,
 };
 use super::{CONTEXT_FILE, ExecDriver, RunningTask, key};
 use crate::{DriverState, StartError, TaskDirs, TaskHandle, TaskSpec};
+use tumen_env::real::{Opened, host_files};
 use tumen_env::timeout;
+use tumen_model::error_chain;
 
 /// How long a supervisor may take to start its command.
 const START_MAX: Duration = Duration::from_secs(30);
+
 impl ExecDriver {
     pub(super) async fn start_task(&self, spec: TaskSpec) -> Result<TaskHandle, StartError> {
-        let dir = spec.dirs.task.join("private").join("supervisor");
-        let cannot_write =
-            |e| StartError::recoverable(format!("could not write {}: {e}", dir.display()));
-        let mut private = fs::DirBuilder::new();
-        let created = private.recursive(true).mode(0o700).create(&dir);
-        created.map_err(cannot_write)?;
+        let dir = spec.dirs.private(SUPERVISOR);
+        let dir = dir.and_then(|dir| Opened::find_or_create(&dir, 0o700).map(|_| dir.joined()));
+        let mut dir = dir.map_err(|error| StartError::recoverable(error_chain(&error)))?;
         let launch = self.plan(&spec, &dir)?;
-        let task = match self.take_over(&dir).await {
-            Some(task) => task,
-            None => self.launch(&spec.dirs, &dir, &launch).await?,
+        let earlier = spec.dirs.task.join(EARLIER);
+        let task = if let Some(task) = self.take_over(&dir, read_supervised(&dir)).await {
+            task
+        } else if let Some(task) = self.take_over(&earlier, read_earlier(&earlier)).await {
+            dir = earlier;
+            task
+        } else {
+            self.launch(&spec.dirs, &dir, &launch).await?
         };
         let handle = TaskHandle {
             alloc: spec.alloc,
@@ -57,8 +61,8 @@ impl ExecDriver {
 
     /// Takes over the running process of an earlier agent that did not save the handle, or whose
     /// saved state was lost. A process without its supervisor is killed.
-    async fn take_over(&self, dir: &Path) -> Option<SupervisedTask> {
-        let previous = read_supervised(dir)?;
+    async fn take_over(&self, dir: &Path, found: Option<SupervisedTask>) -> Option<SupervisedTask> {
+        let previous = found?;
         if previous.supervisor().is_alive() && previous.process().is_alive() {
             tracing::info!(
                 target: "raw_exec", dir = %dir.display(), "taking over the running process of the task"
@@ -138,29 +142,27 @@ impl ExecDriver {
 /// environment of the task.
 fn write_spec(dir: &Path, spec: &LaunchSpec) -> io::Result<()> {
     for stale in [EXIT_FILE, PROCESS_FILE] {
-        match fs::remove_file(dir.join(stale)) {
+        match host_files::remove_file(dir.join(stale)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
     }
     let context = serde_json::to_vec(&spec.context())?;
-    fs::write(dir.join(CONTEXT_FILE), context)?;
-    let mut file = fs::OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(dir.join(SPEC_FILE))?;
-    io::Write::write_all(&mut file, &serde_json::to_vec(spec)?)
+    host_files::write(dir.join(CONTEXT_FILE), context)?;
+    host_files::write_with_mode(dir.join(SPEC_FILE), &serde_json::to_vec(spec)?, 0o600)
 }
 
 /// Opens the task's directories, which only the agent can enter, to the group of the task. The
-/// group may write there, but the sticky bit keeps it from replacing `private`, which the agent
-/// trusts. A task on the host also needs the way there.
+/// group may write there, but the sticky bit keeps it from replacing `local` and `secrets`. A task on
+/// the host also needs the way there.
 fn grant_access(dirs: &TaskDirs, group: u32, is_on_host: bool) -> io::Result<()> {
+    let failed = |error| io::Error::other(error_chain(&error));
     if is_on_host {
-        fs::set_permissions(&dirs.root, fs::Permissions::from_mode(0o711))?;
+        let root = Opened::find(&dirs.dir().whole()).map_err(failed)?;
+        root.set_mode(0o711)?;
     }
-    std::os::unix::fs::chown(&dirs.task, None, Some(group))?;
-    fs::set_permissions(&dirs.task, fs::Permissions::from_mode(0o1770))
+    let task = dirs.own("").and_then(|task| Opened::find(&task));
+    let task = task.map_err(failed)?;
+    task.set_group(group)?;
+    task.set_mode(0o1770)
 }

@@ -8,7 +8,6 @@
 //! [`LaunchResult`]), `exit.json` (the [`ExitRecord`], written last). The supervisor also prints
 //! the launch result for the agent.
 
-use std::fs;
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -31,7 +30,7 @@ use super::pinning::{Affinity, pin};
 use crate::logs::{LogWriter, Output, Position};
 use crate::process::{self, Process};
 use crate::signal;
-use tumen_env::real::{reset_priority, set_file_limit};
+use tumen_env::real::{host_files, reset_priority, set_file_limit};
 
 /// The hidden subcommand.
 pub(super) const SUPERVISE: &str = "__supervise";
@@ -48,6 +47,8 @@ const STACK_BYTES: usize = 128 << 10;
 const DRAIN_MAX: Duration = Duration::from_secs(2);
 /// How long to wait for the end of killed processes.
 const KILL_MAX: Duration = Duration::from_secs(5);
+/// The pause before the next look for them.
+const KILL_PAUSE: Duration = Duration::from_millis(2);
 
 /// Whether the command was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,8 +124,8 @@ fn run(dir: &Path) -> io::Result<()> {
     reset_priority(None)?;
     adopt_orphans();
     let path = dir.join(SPEC_FILE);
-    let spec: LaunchSpec = serde_json::from_slice(&fs::read(&path)?)?;
-    fs::remove_file(&path)?;
+    let spec: LaunchSpec = serde_json::from_slice(&host_files::read(&path)?)?;
+    host_files::remove_file(&path)?;
     let source = format!("supervisor-{}", std::process::id());
     let open = |output| LogWriter::open(&spec.logs, output, &source).map(|(writer, _)| writer);
     let writers = if spec.logs.disabled {
@@ -172,7 +173,7 @@ fn join_network(namespace: &Path) -> io::Result<()> {
         let text = format!("could not join the network of the allocation: {error}");
         io::Error::new(error.kind(), text)
     };
-    let file = fs::File::open(namespace).map_err(failed)?;
+    let file = host_files::open(namespace).map_err(failed)?;
     let kind = Some(LinkNameSpaceType::Network);
     move_into_link_name_space(file.as_fd(), kind).map_err(|error| failed(error.into()))
 }
@@ -206,7 +207,8 @@ fn kill_rest(leader: Process, group: Option<Cgroup>) -> io::Result<()> {
             }
         }
         while group.as_ref().is_some_and(Cgroup::kill_others) {
-            thread::yield_now();
+            #[expect(clippy::disallowed_methods, reason = "a supervisor has no runtime")]
+            thread::sleep(KILL_PAUSE);
         }
         drop(ended);
     };
@@ -307,7 +309,8 @@ fn configure(command: &mut Command, spec: &LaunchSpec) {
 
 fn adjust_oom(spec: &LaunchSpec, pid: i32) {
     if let Some(adjust) = spec.oom_score_adj
-        && let Err(error) = fs::write(format!("/proc/{pid}/oom_score_adj"), adjust.to_string())
+        && let Err(error) =
+            host_files::write(format!("/proc/{pid}/oom_score_adj"), adjust.to_string())
     {
         tracing::warn!(target: "raw_exec", %error, "could not set oom_score_adj");
     }
@@ -324,7 +327,7 @@ fn report_launch(dir: &Path, child: Process) -> io::Result<()> {
     write_atomically(&dir.join(PROCESS_FILE), &serde_json::to_vec(&result)?)?;
     print_result(&result);
     // The agent reads only one line. Nothing may block on the pipe after that.
-    let null = fs::OpenOptions::new().write(true).open("/dev/null")?;
+    let null = host_files::create("/dev/null")?;
     rustix::stdio::dup2_stdout(&null)?;
     Ok(())
 }
@@ -382,6 +385,6 @@ fn exit_record(status: ExitStatus, had_oom_kill: bool) -> ExitRecord {
 
 fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
-    fs::write(&temporary, bytes)?;
-    fs::rename(&temporary, path)
+    host_files::write(&temporary, bytes)?;
+    host_files::rename(&temporary, path)
 }

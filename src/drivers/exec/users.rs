@@ -1,9 +1,8 @@
 //! The users that tasks run as.
 
-use std::fs;
-
 use super::options::ExecOptions;
 use crate::StartError;
+use tumen_env::real::host_files;
 
 /// The user and group id of a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +14,7 @@ pub(super) struct User {
 /// Finds a user by name or number in `/etc/passwd`, if tasks may run as that user.
 pub(super) fn find(name: &str, options: &ExecOptions) -> Result<User, StartError> {
     let read = |file: &str| {
-        fs::read_to_string(file)
+        host_files::read_to_string(file)
             .map_err(|e| StartError::fatal(format!("could not read {file}: {e}")))
     };
     let (user, login) = among(&read("/etc/passwd")?, name)

@@ -1,11 +1,10 @@
 //! Saves how far the source of a log was read, in a small file beside the log.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::Path;
+use std::os::unix::fs::FileExt;
 
-use super::writer::open_plain;
+use tumen_env::real::Opened;
 
 /// The fixed length of the file: it is written at once, so a killed agent leaves the old or the new
 /// content.
@@ -71,8 +70,8 @@ pub(super) struct CursorFile(File);
 
 impl CursorFile {
     /// Opens the file and reads its cursor; a damaged one is ignored.
-    pub(super) fn open(path: &Path) -> io::Result<(Self, Option<Cursor>)> {
-        let file = open_plain(path, OpenOptions::new().create(true).mode(0o600))?;
+    pub(super) fn open(dir: &Opened, name: &str) -> io::Result<(Self, Option<Cursor>)> {
+        let file = dir.file(name, Some(0o600))?;
         let mut bytes = [0; LEN];
         let mut filled = 0;
         while filled < LEN {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::{Output, file_index, file_name};
+use tumen_env::files::alloc_dir::AllocDir;
 use tumen_env::files::alloc_fs::{FsError, RootedPath};
 use tumen_env::{AllocFs, Clock};
 use tumen_rpc::node::{FrameStream, NodeError, StreamFrame, StreamOrigin};
@@ -24,16 +25,14 @@ pub struct LogReader {
     pub fs: Arc<dyn AllocFs>,
     pub clock: Arc<dyn Clock>,
     /// The allocation's directory.
-    pub root: String,
+    pub root: AllocDir,
 }
 
 impl LogReader {
     /// A path below the allocation's directory. No link is followed there: a task could lead the agent
     /// to the secrets of another one, also while a file is read.
     fn at(&self, path: &str) -> Result<RootedPath, FsError> {
-        let mut inside = RootedPath::new(&self.root, path)?;
-        inside.no_links = true;
-        Ok(inside)
+        self.root.at(path)
     }
 }
 
@@ -319,7 +318,7 @@ mod tests {
             let reader = LogReader {
                 fs: Arc::new(RealAllocFs),
                 clock: Env::real().clock,
-                root: dir.path().display().to_string(),
+                root: AllocDir::unchecked(dir.path()),
             };
             let fixture = Self { dir, reader };
             for (name, text) in files {

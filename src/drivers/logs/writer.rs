@@ -1,25 +1,23 @@
 //! Writes output into log files and rotates them.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
-
-use rustix::fs::OFlags;
+use std::path::Path;
 
 use super::cursor::{Cursor, CursorFile, Position};
 use super::{Output, file_index, file_name};
 use crate::LogTarget;
+use tumen_env::files::alloc_dir::AllocDir;
+use tumen_env::real::Opened;
+use tumen_model::error_chain;
 
 /// Writes one log. Its calls block, since they write to the page cache of a local disk.
 ///
 /// No file exceeds its configured size. Files end at the end of a line if possible, else within the
 /// line.
 pub struct LogWriter {
-    /// Leads to the directory through `_held`.
-    dir: PathBuf,
-    _held: File,
+    /// Stays open, since tasks may write to the directory above.
+    dir: Opened,
     task: String,
     output: Output,
     max_files: u64,
@@ -43,17 +41,19 @@ impl LogWriter {
         output: Output,
         source: &str,
     ) -> io::Result<(Self, Option<Position>)> {
-        let (held, dir) = hold(Path::new(&target.dir))?;
-        let cursor_path = dir.join(format!(".{}.{}.cursor", target.prefix, output.as_str()));
-        let (cursor, last) = CursorFile::open(&cursor_path)?;
+        let dir = AllocDir::above_saved(Path::new(&target.dir), 2);
+        let dir = dir.and_then(|(_, logs)| Opened::find(&logs));
+        let dir = dir.map_err(|error| io::Error::other(error_chain(&error)))?;
+        let name = format!(".{}.{}.cursor", target.prefix, output.as_str());
+        let (cursor, last) = CursorFile::open(&dir, &name)?;
         let mut indices = indices(&dir, &target.prefix, output)?;
         let last = last.filter(|c| c.source == source);
         let mut position = None;
         if let Some(last) = &last {
-            let path = dir.join(file_name(&target.prefix, output, last.index));
-            if truncate(&path, last.size)? {
+            let name = file_name(&target.prefix, output, last.index);
+            if truncate(&dir, &name, last.size)? {
                 for later in indices.iter().filter(|i| **i > last.index) {
-                    fs::remove_file(dir.join(file_name(&target.prefix, output, *later)))?;
+                    dir.remove_file(&file_name(&target.prefix, output, *later))?;
                 }
                 indices.retain(|i| *i <= last.index);
                 position = Some(last.position);
@@ -61,10 +61,9 @@ impl LogWriter {
         }
         let index = indices.last().copied().unwrap_or(0);
         let (file, size, at_line_start) =
-            open_end(&dir.join(file_name(&target.prefix, output, index)))?;
+            open_end(&dir, &file_name(&target.prefix, output, index))?;
         let mut writer = Self {
             dir,
-            _held: held,
             task: target.prefix.clone(),
             output,
             max_files: u64::from(target.max_files.max(1)),
@@ -128,13 +127,12 @@ impl LogWriter {
 
     fn rotate(&mut self) -> io::Result<()> {
         self.index += 1;
-        let path = self
-            .dir
-            .join(file_name(&self.task, self.output, self.index));
-        (self.file, self.size, _) = open_end(&path)?;
+        let name = file_name(&self.task, self.output, self.index);
+        (self.file, self.size, _) = open_end(&self.dir, &name)?;
         for index in indices(&self.dir, &self.task, self.output)? {
             if index + self.max_files <= self.index {
-                fs::remove_file(self.dir.join(file_name(&self.task, self.output, index)))?;
+                self.dir
+                    .remove_file(&file_name(&self.task, self.output, index))?;
             }
         }
         Ok(())
@@ -142,21 +140,17 @@ impl LogWriter {
 }
 
 /// The indices of the log files, ascending.
-fn indices(dir: &Path, task: &str, output: Output) -> io::Result<Vec<u64>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        if let Some(name) = entry?.file_name().to_str() {
-            found.extend(file_index(task, output, name));
-        }
-    }
+fn indices(dir: &Opened, task: &str, output: Output) -> io::Result<Vec<u64>> {
+    let index = |name: String| file_index(task, output, &name);
+    let mut found: Vec<u64> = dir.names()?.into_iter().filter_map(index).collect();
     found.sort_unstable();
     Ok(found)
 }
 
 /// Truncates a file to `size`. Returns `false` if it is missing or shorter: then the cursor is
 /// invalid.
-fn truncate(path: &Path, size: u64) -> io::Result<bool> {
-    let file = match open_file(path, false) {
+fn truncate(dir: &Opened, name: &str, size: u64) -> io::Result<bool> {
+    let file = match dir.file(name, None) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         Err(error) => return Err(error),
@@ -168,40 +162,9 @@ fn truncate(path: &Path, size: u64) -> io::Result<bool> {
     Ok(len >= size)
 }
 
-/// Opens the directory, and returns a path that leads to it as long as it is open. The tasks may write to
-/// the directory above: one that puts a link in its place must not make the agent write elsewhere.
-fn hold(dir: &Path) -> io::Result<(File, PathBuf)> {
-    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW;
-    let held = OpenOptions::new()
-        .read(true)
-        .custom_flags(i32::try_from(flags.bits()).unwrap_or(0))
-        .open(dir)?;
-    let path = format!("/proc/self/fd/{}", held.as_raw_fd());
-    Ok((held, PathBuf::from(path)))
-}
-
-fn open_file(path: &Path, create: bool) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.create(create).mode(0o644);
-    open_plain(path, &mut options)
-}
-
-/// Opens a file for reading and writing, but no link, pipe or device that a task has put there.
-pub(super) fn open_plain(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
-    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
-    let options = options.read(true).write(true).truncate(false);
-    let options = options.custom_flags(i32::try_from(flags.bits()).unwrap_or(0));
-    let file = options.open(path)?;
-    if file.metadata()?.is_file() {
-        Ok(file)
-    } else {
-        Err(io::Error::other("it is not a file"))
-    }
-}
-
 /// Opens a file at its end; returns its length and whether it ends with a complete line.
-fn open_end(path: &Path) -> io::Result<(File, u64, bool)> {
-    let mut file = open_file(path, true)?;
+fn open_end(dir: &Opened, name: &str) -> io::Result<(File, u64, bool)> {
+    let mut file = dir.file(name, Some(0o644))?;
     let size = file.seek(SeekFrom::End(0))?;
     let mut at_line_start = true;
     if size > 0 {
@@ -215,6 +178,8 @@ fn open_end(path: &Path) -> io::Result<(File, u64, bool)> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn target(dir: &Path, max_files: u32, max_file_bytes: u64) -> LogTarget {

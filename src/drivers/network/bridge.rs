@@ -1,8 +1,8 @@
 //! The agent's own bridge, on nodes without Docker: its addresses, interfaces and firewall rules.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::net::IpAddr;
-use std::{fs, io};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,7 @@ use super::program::{Programs, Route};
 use super::{NetworkOptions, resolver, rules};
 use crate::{NetworkSpec, SharedNetwork, TaskPort};
 use tumen_env::blocking;
+use tumen_env::real::host_files;
 use tumen_model::scheduling::resources::{Dns, NetworkStatus};
 use tumen_model::text::address::IpRange;
 use tumen_model::{AllocId, NodeId};
@@ -201,7 +202,7 @@ impl Bridge {
 
     /// Creates the interface, or completes that of an earlier run.
     async fn create(&self) -> io::Result<Vec<IpRange>> {
-        let lock = fs::File::create(LOCK_FILE)?;
+        let lock = host_files::create(LOCK_FILE)?;
         let locked = blocking("bridge lock", || lock.lock().map(|()| lock)).await;
         let _lock = locked.map_err(io::Error::other)??;
         let name = &self.name;
@@ -286,7 +287,7 @@ fn veth(alloc: AllocId) -> String {
 
 fn enable(setting: &str) -> io::Result<()> {
     let path = format!("/proc/sys/net/{setting}");
-    fs::write(&path, "1").map_err(|error| io::Error::other(format!("{path}: {error}")))
+    host_files::write(&path, "1").map_err(|error| io::Error::other(format!("{path}: {error}")))
 }
 
 #[cfg(test)]

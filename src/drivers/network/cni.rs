@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use tokio::fs;
 use tokio::process::Command;
 
 use super::NetworkOptions;
 use super::program::{Programs, find};
 use crate::{SharedNetwork, TaskPort};
+use tumen_env::real::host_files;
 use tumen_model::scheduling::resources::{CniRequest, Dns, NetworkStatus};
 use tumen_model::text::decode_text;
 use tumen_model::{AllocId, Allocation};
@@ -51,7 +51,7 @@ impl Cni {
 
     /// The configured networks by name. Of two files with the same one, the first counts.
     pub(super) async fn networks(&self) -> BTreeMap<String, Vec<Plugin>> {
-        let entries = std::fs::read_dir(&self.config_dir)
+        let entries = host_files::read_dir(&self.config_dir)
             .into_iter()
             .flatten()
             .flatten();
@@ -62,7 +62,7 @@ impl Cni {
             if !matches!(extension, Some("conf" | "conflist" | "json")) {
                 continue;
             }
-            match fs::read(&file).await.and_then(parse) {
+            match host_files::read(&file).and_then(parse) {
                 Ok((name, plugins)) => {
                     networks.entry(name).or_insert(plugins);
                 }

@@ -5,15 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::fs;
-use tokio::io::AsyncWriteExt;
 use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use super::bridge::{Bridge, Member};
@@ -22,6 +19,7 @@ use super::program::Programs;
 use super::{NetworkOptions, namespace, resolver, transparent};
 use crate::{NetworkSpec, NodeFacts, SharedNetwork};
 use tumen_env::Clock;
+use tumen_env::real::host_files::{self, on_thread};
 use tumen_model::cluster::node::{CNI_ATTRIBUTE, NFTABLES_ATTRIBUTE};
 use tumen_model::{AllocId, Allocation};
 use tumen_rpc::Gateway;
@@ -174,8 +172,8 @@ impl HostNetworks {
         };
         // Written in place: a container may have mounted it.
         let dns = resolver::merge(wanted.dns.clone().unwrap_or_default(), offered);
-        fs::write(&network.resolv_conf, dns.resolv_conf()).await?;
-        fs::set_permissions(&network.resolv_conf, PermissionsExt::from_mode(0o644)).await?;
+        let (file, text) = (network.resolv_conf.clone(), dns.resolv_conf());
+        on_thread(move || host_files::write_with_mode(file, text.as_bytes(), 0o644)).await?;
         record.is_complete = true;
         self.save(alloc.id, &record).await?;
         Ok(record.network)
@@ -209,12 +207,13 @@ impl HostNetworks {
                     .await?
             }
         }
-        if namespace::path(alloc).exists() {
+        if host_files::exists(namespace::path(alloc)) {
             self.programs
                 .ip(None, &format!("netns delete {alloc}"))
                 .await?;
         }
-        match fs::remove_dir_all(self.dir_of(alloc)).await {
+        let dir = self.dir_of(alloc);
+        match on_thread(move || host_files::remove_dir_all(dir)).await {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => self.records.lock().remove(&alloc),
         };
@@ -274,12 +273,15 @@ impl HostNetworks {
     async fn save(&self, alloc: AllocId, record: &Record) -> io::Result<()> {
         self.records.lock().insert(alloc, record.clone());
         let dir = self.dir_of(alloc);
-        fs::create_dir_all(&dir).await?;
-        let mut file = fs::File::create(dir.join("new")).await?;
-        file.write_all(&serde_json::to_vec(record)?).await?;
-        file.flush().await?;
-        file.sync_all().await?;
-        fs::rename(dir.join("new"), dir.join(RECORD_FILE)).await
+        let bytes = serde_json::to_vec(record)?;
+        let save = move || {
+            host_files::create_dir_all(&dir)?;
+            let mut file = host_files::create(dir.join("new"))?;
+            io::Write::write_all(&mut file, &bytes)?;
+            file.sync_all()?;
+            host_files::rename(dir.join("new"), dir.join(RECORD_FILE))
+        };
+        on_thread(save).await
     }
 }
 
@@ -287,12 +289,12 @@ fn read_records(dir: &Path) -> BTreeMap<AllocId, Record> {
     let read = |entry: std::fs::DirEntry| {
         let alloc = entry.file_name().to_str()?.parse().ok()?;
         let file = entry.path().join(RECORD_FILE);
-        let record = std::fs::read(&file).and_then(|text| Ok(serde_json::from_slice(&text)?));
+        let record = host_files::read(&file).and_then(|text| Ok(serde_json::from_slice(&text)?));
         let record = record.inspect_err(|error| {
             tracing::warn!(target: "client.network", ?file, %error, "could not read a network");
         });
         Some((alloc, record.ok()?))
     };
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let entries = host_files::read_dir(dir).into_iter().flatten().flatten();
     entries.filter_map(read).collect()
 }

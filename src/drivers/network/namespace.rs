@@ -1,6 +1,5 @@
 //! Finds and enters network namespaces.
 
-use std::fs::{self, File};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::{io, thread};
@@ -8,6 +7,7 @@ use std::{io, thread};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::SharedNetwork;
+use tumen_env::real::host_files;
 use tumen_model::AllocId;
 use tumen_model::scheduling::resources::NetworkStatus;
 
@@ -19,8 +19,8 @@ pub(super) fn path(alloc: AllocId) -> PathBuf {
 /// The namespace of a process, unless it is that of the agent.
 pub(crate) fn of_process(pid: u32) -> Option<PathBuf> {
     let path = PathBuf::from(format!("/proc/{pid}/ns/net"));
-    let own = fs::read_link("/proc/thread-self/ns/net").ok()?;
-    (fs::read_link(&path).ok()? != own).then_some(path)
+    let own = host_files::read_link("/proc/thread-self/ns/net").ok()?;
+    (host_files::read_link(&path).ok()? != own).then_some(path)
 }
 
 /// The namespace of a recorded network, if it still exists. That of a container is named by a process
@@ -28,7 +28,7 @@ pub(crate) fn of_process(pid: u32) -> Option<PathBuf> {
 pub(super) fn of_network(network: &SharedNetwork) -> Option<&Path> {
     let path = &network.namespace;
     let is_of_container = || {
-        let cgroups = fs::read_to_string(path.ancestors().nth(2)?.join("cgroup")).ok()?;
+        let cgroups = host_files::read_to_string(path.ancestors().nth(2)?.join("cgroup")).ok()?;
         Some(cgroups.contains(&network.container))
     };
     let is_same = network.container.is_empty() || is_of_container() == Some(true);
@@ -40,7 +40,7 @@ pub(crate) fn enter<T: Send>(
     namespace: &Path,
     work: impl FnOnce() -> io::Result<T> + Send,
 ) -> io::Result<T> {
-    let file = File::open(namespace)?;
+    let file = host_files::open(namespace)?;
     thread::scope(|scope| {
         let running = thread::Builder::new().spawn_scoped(scope, || {
             move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
@@ -59,7 +59,7 @@ pub(super) fn is_connected(namespace: &Path) -> bool {
 
 /// Whether the namespace of this thread has an interface.
 pub(super) fn has_interface(name: &str) -> io::Result<bool> {
-    let table = fs::read_to_string("/proc/thread-self/net/dev")?;
+    let table = host_files::read_to_string("/proc/thread-self/net/dev")?;
     let mut rows = table.lines().filter_map(|line| line.split_once(':'));
     Ok(rows.any(|(found, _)| found.trim() == name))
 }

@@ -13,6 +13,7 @@ use tokio::process::Command;
 use tokio::runtime::Handle;
 
 use super::namespace;
+use tumen_env::real::host_files;
 use tumen_env::{Clock, timeout};
 
 /// How long one program may take. A plugin may wait for DHCP.
@@ -38,7 +39,7 @@ pub(super) fn find(dirs: &str, name: &str) -> io::Result<PathBuf> {
     let absolute = std::env::split_paths(dirs).filter(|dir| dir.is_absolute());
     let found = absolute
         .map(|dir| dir.join(name))
-        .find(|path| path.is_file());
+        .find(|path| host_files::is_file(path));
     found.ok_or_else(|| io::Error::other(format!("there is no program {name:?} in {dirs}")))
 }
 

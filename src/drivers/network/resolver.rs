@@ -1,7 +1,6 @@
 //! The name servers of tasks.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::net::IpAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -10,6 +9,7 @@ use regex::Regex;
 use tokio::sync::{mpsc, oneshot};
 
 use tumen_env::host::name_servers;
+use tumen_env::real::host_files;
 use tumen_env::{Clock, timeout};
 use tumen_model::scheduling::resources::Dns;
 use tumen_model::{ConfigValue, Task};
@@ -39,7 +39,7 @@ pub(crate) async fn serve(
 /// The name servers of the machine that other networks reach.
 fn of_machine() -> Vec<String> {
     let listed = |path| {
-        let text = fs::read_to_string(path).unwrap_or_default();
+        let text = host_files::read_to_string(path).unwrap_or_default();
         let reachable = name_servers(&text).filter(|server| !server.is_loopback());
         reachable
             .map(|server| server.to_string())

@@ -55,6 +55,19 @@ pub struct TreeEntry {
     pub modified: i64,
 }
 
+/// The bits that a file may get from the agent: none that change the user or group of a program.
+pub(crate) const FILE_BITS: u32 = 0o777;
+
+impl TreeEntry {
+    /// The permission bits of its copy.
+    pub(crate) fn restored_mode(&self) -> u32 {
+        match self.kind {
+            TreeEntryKind::Dir => self.mode,
+            _ => self.mode & FILE_BITS,
+        }
+    }
+}
+
 /// The type of a [`TreeEntry`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TreeEntryKind {
@@ -69,9 +82,11 @@ pub enum TreeEntryKind {
 }
 
 /// A path below a root directory: relative, without `..`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+///
+/// Those in allocations come from [`AllocDir`](super::alloc_dir::AllocDir).
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RootedPath {
-    pub root: PathBuf,
+    pub(crate) root: PathBuf,
     /// Relative to `root`; empty for the root itself.
     pub path: PathBuf,
     /// Whether to refuse links in `path`. It was resolved and checked, and a task that has put a link
@@ -100,6 +115,38 @@ impl RootedPath {
             path: clean,
             no_links: false,
         })
+    }
+
+    /// The root itself.
+    pub fn whole(root: impl Into<PathBuf>) -> Self {
+        Self {
+            root: root.into(),
+            path: PathBuf::new(),
+            no_links: false,
+        }
+    }
+
+    /// An entry of this directory.
+    pub fn join(&self, name: impl AsRef<Path>) -> Self {
+        Self {
+            path: self.path.join(name),
+            ..self.clone()
+        }
+    }
+
+    /// A path below this one; refuses a `path` that leads above it.
+    pub fn below(&self, path: &str) -> Result<Self, FsError> {
+        let rest = Self::new("", path)?.path;
+        let mut below = self.clone();
+        below.path.extend(&rest);
+        Ok(below)
+    }
+
+    /// The directory above; the root is above itself.
+    pub fn above(&self) -> Self {
+        let mut above = self.clone();
+        above.path.pop();
+        above
     }
 
     /// The same place without links. The result refuses those that appear later, so what is checked is
@@ -148,7 +195,7 @@ pub enum MemoryDir {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NewFile {
     pub bytes: Vec<u8>,
-    /// The permission bits, whatever the umask.
+    /// The permission bits, whatever the umask. Those above 0o777 are never set.
     pub mode: u32,
     /// `None`: the agent's user.
     pub uid: Option<u32>,
@@ -199,13 +246,13 @@ pub trait AllocFs: Send + Sync {
     fn tree_entries<'a>(&'a self, dir: &'a RootedPath) -> FsResult<'a, Vec<TreeEntry>>;
 
     /// Gives an existing file or directory the owner, mode and time of `entry`, as far as the
-    /// process may; creates a link.
+    /// process may, but a file no bits above 0o777; creates a link.
     fn restore_entry<'a>(&'a self, path: &'a RootedPath, entry: &'a TreeEntry) -> FsResult<'a, ()>;
 
     /// Removes a file, a link, or a directory with its content, if it exists.
     fn remove_all<'a>(&'a self, path: &'a RootedPath) -> FsResult<'a, ()>;
 
-    /// Renames within one root, replacing an existing target.
+    /// Renames within one file system, replacing an existing target.
     fn rename<'a>(&'a self, from: &'a RootedPath, to: &'a RootedPath) -> FsResult<'a, ()>;
 
     /// The full path with all links resolved, for another program to open.
@@ -267,12 +314,13 @@ pub(crate) async fn suite(fs: &dyn AllocFs, root: &Path) {
         (entry.mode, &entry.kind),
         (0o600, &TreeEntryKind::File { size: 9 })
     );
-    (entry.mode, entry.modified) = (0o640, 5_000_000_007);
+    (entry.mode, entry.modified) = (0o6640, 5_000_000_007);
     fs.restore_entry(&at("a/x"), &entry).await.unwrap();
+    entry.mode = 0o640;
     assert_eq!(fs.tree_entries(&at("a")).await.unwrap()[1], entry);
     let new = |text: &str| NewFile {
         bytes: text.into(),
-        mode: 0o640,
+        mode: 0o6640,
         ..NewFile::default()
     };
     for text in ["first", "second one"] {

@@ -1,5 +1,6 @@
 //! What an agent keeps on disk, and the files of its allocations.
 
+pub mod alloc_dir;
 pub mod alloc_fs;
 pub mod archive;
 pub mod atomic_file;

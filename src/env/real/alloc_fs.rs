@@ -18,7 +18,8 @@ use rustix::{
 use tokio::net::UnixListener;
 
 use crate::files::alloc_fs::{
-    FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry, TreeEntryKind,
+    FILE_BITS, FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry,
+    TreeEntryKind,
 };
 use crate::{AllocFs, Listener, blocking};
 
@@ -180,7 +181,7 @@ fn run<'a, T: Send + 'static>(
     .boxed()
 }
 
-fn fs_error(what: &'static str, path: String, source: io::Error) -> FsError {
+pub(super) fn fs_error(what: &'static str, path: String, source: io::Error) -> FsError {
     match Errno::from_io_error(&source) {
         Some(Errno::NOENT) => FsError::NotFound(path),
         Some(Errno::XDEV) => FsError::Escapes(path),
@@ -213,7 +214,7 @@ fn beneath(
     let flags = flags | OFlags::CLOEXEC;
     let create = flags.contains(OFlags::CREATE);
     let mode = if create {
-        Mode::from_raw_mode(mode)
+        Mode::from_raw_mode(mode & FILE_BITS)
     } else {
         Mode::empty()
     };

@@ -12,9 +12,11 @@ mod entropy;
 mod files;
 mod gpu;
 mod host;
+pub mod host_files;
 mod memory_dir;
 mod mounts;
 mod net;
+mod opened;
 mod priority;
 mod replace_file;
 mod socket;
@@ -32,6 +34,7 @@ pub use host::{RealHost, interfaces, quick_facts};
 pub use memory_dir::remove_tree;
 pub use mounts::{MountEntry, own_mounts};
 pub use net::{RealNet, listen_redirected};
+pub use opened::Opened;
 pub use priority::{
     raise_network_thread_priority, raise_priority, reset_priority, reset_thread_priority,
 };

@@ -5,14 +5,14 @@ use std::{ffi::OsString, io};
 use rustix::fs::{Gid, Mode, OFlags, Uid};
 
 use super::alloc_fs::{create_dir_all, parent, remove_all, write_all};
-use crate::files::alloc_fs::{NewFile, RootedPath};
+use crate::files::alloc_fs::{FILE_BITS, NewFile, RootedPath};
 
 /// Writes `new` beside `file`, then renames it. Both happen through the opened parent directory, so
 /// a task cannot lead the agent elsewhere meanwhile.
 pub(super) fn replace(file: &RootedPath, new: &NewFile) -> io::Result<()> {
     let (dir, name) = match parent(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            create_dir_all(&above(file), 0o755)?;
+            create_dir_all(&file.above(), 0o755)?;
             parent(file)?
         }
         opened => opened?,
@@ -32,16 +32,9 @@ pub(super) fn replace(file: &RootedPath, new: &NewFile) -> io::Result<()> {
         rustix::fs::fchown(&written, uid, gid)?;
     }
     // After the change of the owner, which may clear some bits.
-    rustix::fs::fchmod(&written, Mode::from_raw_mode(new.mode))?;
+    rustix::fs::fchmod(&written, Mode::from_raw_mode(new.mode & FILE_BITS))?;
     write_all(&written, &new.bytes)?;
     Ok(rustix::fs::renameat(&dir, &beside, &dir, name)?)
-}
-
-fn above(file: &RootedPath) -> RootedPath {
-    RootedPath {
-        path: file.path.parent().unwrap_or("".as_ref()).to_path_buf(),
-        ..file.clone()
-    }
 }
 
 #[cfg(test)]

@@ -76,7 +76,7 @@ pub(super) fn restore(file: &OwnedFd, entry: &TreeEntry) -> io::Result<()> {
         Ok(()) | Err(Errno::PERM) => {}
         Err(error) => return Err(error.into()),
     }
-    fchmod(file, Mode::from_raw_mode(entry.mode))?;
+    fchmod(file, Mode::from_raw_mode(entry.restored_mode()))?;
     let time = Timespec {
         tv_sec: entry.modified.div_euclid(SECOND),
         tv_nsec: entry.modified.rem_euclid(SECOND),

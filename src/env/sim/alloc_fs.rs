@@ -13,7 +13,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::files::alloc_fs::{
-    FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry, TreeEntryKind,
+    FILE_BITS, FileInfo, FsError, FsResult, MemoryDir, NewFile, RootedPath, TreeEntry,
+    TreeEntryKind,
 };
 use crate::{AllocFs, Clock, Conn, Listener};
 
@@ -221,7 +222,7 @@ impl AllocFs for SimAllocFs {
                 }
             }
             let file = Entry {
-                mode: FILE | new.mode,
+                mode: FILE | new.mode & FILE_BITS,
                 modified,
                 bytes: Some(new.bytes),
             };
@@ -261,7 +262,7 @@ impl AllocFs for SimAllocFs {
             let Some(found) = tree.get_mut(&path.joined()) else {
                 return Err(FsError::NotFound(path.shown()));
             };
-            found.mode = found.mode & !0o7777 | entry.mode;
+            found.mode = found.mode & !0o7777 | entry.restored_mode();
             found.modified = entry.modified;
             Ok(())
         })

@@ -27,6 +27,7 @@ use tracing_subscriber::{
 
 use crate::Clock;
 use tumen_model::error_chain;
+use tumen_model::text::secrets::without_url_passwords;
 
 /// The number of past lines that a new subscription receives.
 pub const LINES_KEPT: usize = 512;
@@ -442,6 +443,11 @@ impl tracing::field::Visit for LogLine {
 
 impl LogLine {
     fn record(&mut self, name: &'static str, value: String) {
+        let value = if value.contains('@') {
+            without_url_passwords(&value)
+        } else {
+            value
+        };
         if name == "message" {
             self.message = value;
         } else {
@@ -499,6 +505,18 @@ mod tests {
         assert_eq!(
             entry.json(),
             r#"{"@level":"debug","@message":"initial configuration","@module":"nomad.raft","@timestamp":"2026-11-22T18:49:11.319Z","index":"1","servers":"[a b]"}"#
+        );
+    }
+
+    #[test]
+    fn no_line_has_the_password_of_a_url() {
+        let mut line = line(Level::Info, "");
+        line.record("message", "GET https://me:hunter2@vault/v1".to_string());
+        line.record("address", "http://me:hunter2@sink".to_string());
+        let text = line.text();
+        assert!(
+            text.contains("@vault/v1") && !text.contains("hunter2"),
+            "{text}"
         );
     }
 

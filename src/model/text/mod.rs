@@ -9,6 +9,7 @@ pub(crate) mod error_chain;
 pub mod filter;
 pub(crate) mod glob;
 pub mod go_regex;
+pub mod secrets;
 pub mod version;
 
 use std::io;

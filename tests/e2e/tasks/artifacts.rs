@@ -123,7 +123,8 @@ fn artifacts_are_there_when_the_task_starts() {
     let own = std::fs::metadata(files.path()).unwrap().uid();
     assert!(own != 0 || owner != "0", "{owner}");
 
-    let missing = format!("artifact {{\n  source = \"{url}/nothing\"\n}}\n");
+    let with_password = url.replace("://", "://me:hunter2@");
+    let missing = format!("artifact {{\n  source = \"{with_password}/nothing?s=hunter2\"\n}}\n");
     agent.submit(&job("missing", "true", &missing));
     let alloc = agent.alloc("missing", "failed");
     let events = events(&alloc);
@@ -132,7 +133,7 @@ fn artifacts_are_there_when_the_task_starts() {
         .find(|(kind, _)| kind == "Failed Artifact Download");
     let (_, message) = failed.expect("the download has failed");
     assert!(
-        message.contains("/nothing") && message.contains("404"),
+        message.contains("/nothing") && message.contains("404") && !message.contains("hunter2"),
         "{message}"
     );
     assert!(

@@ -12,6 +12,7 @@ fn a_claim_of_a_sticky_volume_outlives_its_allocation() {
     let made = agent.ok(&["volume", "create", "volume.nomad.hcl"]);
     let volume = made.trim().rsplit(' ').next().unwrap();
     let path = agent.api(&format!("/v1/volume/host/{volume}"))["HostPath"].clone();
+    std::os::unix::fs::chown(path.as_str().unwrap(), Some(65534), None).unwrap();
     let starts = || {
         let log = std::path::Path::new(path.as_str().unwrap()).join("starts");
         std::fs::read_to_string(log).map_or(0, |log| log.lines().count())

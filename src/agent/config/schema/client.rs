@@ -116,6 +116,42 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
         "client.options.docker.caps.whitelist",
         Supported("The old form of `plugin.docker.config.allow_caps`."),
     ),
+    (
+        "client.options.user.denylist",
+        Supported(
+            "The users that tasks cannot name in `user`, separated by commas. Default `root,Administrator`.",
+        ),
+    ),
+    (
+        "client.options.user.blacklist",
+        Supported("The old form of `user.denylist`."),
+    ),
+    (
+        "client.options.user.checked_drivers",
+        Supported("The drivers that `user.denylist` applies to. Default `exec,java,qemu`."),
+    ),
+    (
+        "client.options.env.denylist",
+        Supported(
+            "The variables of the agent that tasks do not inherit, separated by commas. Default: the credentials for AWS, Google Cloud, Consul and Vault. The agent's own tokens are never inherited.",
+        ),
+    ),
+    (
+        "client.options.env.blacklist",
+        Supported("The old form of `env.denylist`."),
+    ),
+    (
+        "client.options.fingerprint.blacklist",
+        NoEffect("no cloud or service is probed"),
+    ),
+    (
+        "client.options.fingerprint.allowlist",
+        NoEffect("no cloud or service is probed"),
+    ),
+    (
+        "client.options.fingerprint.whitelist",
+        NoEffect("no cloud or service is probed"),
+    ),
     ("client.options.*", NO_SUCH_OPTION),
     (
         "client.network_interface",
@@ -267,7 +303,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     (
         "client.artifact.decompression_file_count_limit",
-        Supported("The maximum number of files in an archive. Default 4096."),
+        Supported("The maximum number of files and directories in an archive. Default 4096."),
     ),
     (
         "client.artifact.disable_artifact_inspection",

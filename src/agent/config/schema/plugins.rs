@@ -1,6 +1,6 @@
 //! The keys of plugins, Consul, Vault and the audit log.
 
-use super::KeySupport::{self, NoEffect, Refused, Supported, Warned};
+use super::KeySupport::{self, NoEffect, Only, Refused, Supported, Warned};
 use super::{ENTERPRISE, NO_CONSUL, NO_VAULT_TOKEN};
 
 pub(super) const KEYS: &[(&str, KeySupport)] = &[
@@ -361,7 +361,13 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     ("vault.token", NO_VAULT_TOKEN),
     ("vault.task_token_ttl", NO_VAULT_TOKEN),
-    ("vault.allow_unauthenticated", NO_VAULT_TOKEN),
+    (
+        "vault.allow_unauthenticated",
+        Only(
+            &["true"],
+            "no Vault token is asked of those who submit jobs; limit the roles in Vault",
+        ),
+    ),
     ("keyring.aead.*", NoEffect("it is the only keyring")),
     ("keyring.*", Refused("external keyrings are not supported")),
     (

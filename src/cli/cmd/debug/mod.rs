@@ -19,6 +19,7 @@ use crate::private_file;
 use crate::values;
 use agents::{Agent, AgentFlags};
 use tumen_env::files::archive::pack_files;
+use tumen_model::text::secrets::without_url_secrets;
 
 /// What is read once: the files, and the paths of the API. None of it has environment variables, the
 /// contents of variables, or the output of tasks.
@@ -91,6 +92,11 @@ impl Bundle {
     /// Adds a response, or its error.
     fn add(&mut self, file: String, response: Result<Response, ApiError>) {
         match response {
+            // Events of earlier versions have the whole sources of artifacts.
+            Ok(response) if file.ends_with(".json") => {
+                let text = without_url_secrets(&String::from_utf8_lossy(&response.body));
+                self.files.push((file, text.into_bytes()));
+            }
             Ok(response) => self.files.push((file, response.body.to_vec())),
             Err(error) => self.failed(&file, &error),
         }

@@ -97,8 +97,7 @@ impl Copier<'_> {
     }
 
     fn target(&self, path: &str) -> Result<RootedPath, FsError> {
-        let root = self.context.alloc_dir.join(self.to.to_string());
-        RootedPath::new(root, path)
+        self.context.alloc_dirs.of(self.to).at(path)
     }
 
     async fn copy_file(&self, path: &str, size: u64) -> Result<(), CopyError> {

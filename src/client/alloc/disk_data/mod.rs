@@ -13,7 +13,9 @@ use tokio::sync::watch;
 
 use super::runner::ClientContext;
 use copy::{Copier, CopyError};
-use tumen_env::files::alloc_fs::{FsError, RootedPath};
+use tumen_env::AllocFs;
+use tumen_env::files::alloc_dir::AllocDir;
+use tumen_env::files::alloc_fs::FsError;
 use tumen_model::error_chain;
 use tumen_model::{AllocClientStatus, AllocId, Allocation, Index, Node, NodeStatus, TaskGroup};
 use tumen_rpc::api::{ApiError, Query, TypedRead, read};
@@ -70,21 +72,12 @@ impl DataMove {
 
     /// Moves the data of an allocation on this node; `false` if it was on another one.
     async fn move_here(&self, previous: AllocId, dirs: &[String]) -> Result<bool, FsError> {
-        let (fs, root) = (&*self.context.fs, &self.context.alloc_dir);
-        let at = |alloc: AllocId, dir: &str| RootedPath::new(root, &format!("{alloc}/{dir}"));
-        if fs.stat(&at(previous, "")?).await.is_err() {
+        let (fs, all) = (&*self.context.fs, &self.context.alloc_dirs);
+        let (old, new) = (all.of(previous), all.of(self.alloc.id));
+        if fs.stat(&old.whole()).await.is_err() {
             return Ok(false);
         }
-        for dir in dirs {
-            let (from, to) = (at(previous, dir)?, at(self.alloc.id, dir)?);
-            if fs.stat(&from).await.is_err() {
-                continue; // the group had no such task, or the data has been moved before
-            }
-            let above = dir.split('/').next().unwrap_or_default();
-            fs.create_dir_all(&at(self.alloc.id, "")?, 0o700).await?;
-            fs.create_dir_all(&at(self.alloc.id, above)?, 0o700).await?;
-            fs.rename(&from, &to).await?;
-        }
+        move_dirs(fs, &old, &new, dirs).await?;
         Ok(true)
     }
 
@@ -177,8 +170,7 @@ impl DataMove {
     /// Removes an incomplete copy.
     async fn discard(&self, dirs: &[String]) {
         for dir in dirs {
-            let path = format!("{}/{dir}", self.alloc.id);
-            if let Ok(path) = RootedPath::new(&self.context.alloc_dir, &path)
+            if let Ok(path) = self.context.alloc_dirs.of(self.alloc.id).at(dir)
                 && let Err(error) = self.context.fs.remove_all(&path).await
             {
                 tracing::warn!(
@@ -188,6 +180,29 @@ impl DataMove {
             }
         }
     }
+}
+
+/// Moves directories from one allocation to another. One behind a link stays, and is the error.
+async fn move_dirs(
+    fs: &dyn AllocFs,
+    old: &AllocDir,
+    new: &AllocDir,
+    dirs: &[String],
+) -> Result<(), FsError> {
+    let mut result = Ok(());
+    for dir in dirs {
+        let (from, to) = (old.at(dir)?, new.at(dir)?);
+        match fs.stat(&from).await {
+            Ok(_) => {
+                fs.create_dir_all(&to.above(), 0o700).await?;
+                fs.rename(&from, &to).await?;
+            }
+            // The group had no such task, or the data has been moved before.
+            Err(FsError::NotFound(_)) => {}
+            Err(error) => result = Err(error),
+        }
+    }
+    result
 }
 
 /// The directories with the data, relative to the allocation's.
@@ -200,4 +215,26 @@ fn data_dirs(group: &TaskGroup) -> Vec<String> {
         .into_iter()
         .chain(tasks)
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tumen_env::real::RealAllocFs;
+
+    #[tokio::test]
+    async fn a_sticky_disk_takes_no_data_from_behind_a_link() {
+        let parent = tempfile::tempdir().unwrap();
+        let at = |path: &str| parent.path().join(path);
+        for dir in ["other/alloc/data", "old/web/local"] {
+            std::fs::create_dir_all(at(dir)).unwrap();
+        }
+        std::os::unix::fs::symlink("../other/alloc", at("old/alloc")).unwrap();
+        let [old, new] = ["old", "new"].map(|name| AllocDir::unchecked(at(name)));
+        let dirs = ["alloc/data", "web/local"].map(str::to_string);
+        let moved = move_dirs(&RealAllocFs, &old, &new, &dirs).await;
+        assert!(error_chain(&moved.unwrap_err()).contains("link"));
+        assert!(at("other/alloc/data").exists() && !at("new/alloc/data").exists());
+        assert!(at("new/web/local").exists());
+    }
 }

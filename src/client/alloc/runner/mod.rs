@@ -21,6 +21,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
+use tumen_env::files::alloc_dir::AllocDirs;
 use tumen_env::files::alloc_fs::AllocFs;
 use tumen_env::{Env, TaskSet as Tasks};
 use tumen_model::job::TaskGroup;
@@ -62,9 +63,10 @@ pub struct ClientContext {
     pub networks: Arc<Networks>,
     pub state_db: StateDb,
     pub alloc_sync: AllocSync,
-    pub alloc_dir: std::path::PathBuf,
+    pub alloc_dirs: AllocDirs,
     pub max_kill_timeout: Duration,
     pub artifacts: Arc<ArtifactOptions>,
+    pub users: Arc<crate::UserRules>,
     /// The node as it is registered now.
     pub node: watch::Receiver<Arc<Node>>,
     /// The values that templates on this node read.

@@ -139,6 +139,7 @@ impl AllocRunner {
             task,
             max_kill_timeout: context.max_kill_timeout,
             artifacts: context.artifacts.clone(),
+            users: context.users.clone(),
             state,
             handle: saved.handle,
             confirmation: self.confirmation.subscribe(),
@@ -218,8 +219,7 @@ impl AllocRunner {
     }
 
     fn dirs(&self, task: &str) -> TaskDirs {
-        let alloc_id = self.record.alloc.id.to_string();
-        TaskDirs::under(self.context.alloc_dir.join(alloc_id), task)
+        TaskDirs::of(self.context.alloc_dirs.of(self.record.alloc.id), task)
     }
 
     /// Sends a command to a task's runner. If its inbox is full, the next reconciliation repeats

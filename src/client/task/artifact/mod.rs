@@ -1,18 +1,12 @@
 //! Downloads the artifacts of a task before it starts.
 //!
-//! Each artifact is fetched and unpacked by a [process] of its own, which has no rights but to write
+//! Each artifact is fetched and unpacked by a [process](sandbox) of its own, which has no rights but to write
 //! to an empty directory. The agent then moves the result to its destination, within the directory
 //! of the allocation.
 
-mod archive;
-mod checksum;
-mod git;
-mod http;
-mod isolation;
 mod place;
-mod process;
 mod request;
-mod unpack;
+mod sandbox;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,14 +21,16 @@ use tokio::process::Command;
 use tumen_drivers::task_env::TaskEnv;
 use tumen_drivers::{EventSink, TaskDirs, user_ids};
 use tumen_env::files::alloc_fs::{AllocFs, FsError, RootedPath};
+use tumen_env::real::{Opened, host_files};
 use tumen_env::{Env, timeout};
 use tumen_model::error_chain;
 use tumen_model::job::Task;
 use tumen_model::job::artifact::{Artifact, Protocol, Source};
+use tumen_model::text::secrets::{is_secret_variable, url_without_secrets, without_url_secrets};
 
-pub use process::{FETCH_ARTIFACT, fetch_artifact_main};
 pub use request::{ExtraPath, Limits};
 use request::{Failure, Isolation, Message, Request};
+pub use sandbox::{FETCH_ARTIFACT, fetch_artifact_main};
 
 /// How many artifacts of a task are downloaded at once.
 const PARALLEL_MAX: usize = 3;
@@ -102,10 +98,10 @@ impl ArtifactDownloads<'_> {
         marked.map_err(|error| error_chain(&error))
     }
 
-    /// A path in the task's directory that only the agent can enter.
+    /// A path among the agent's files, which no task reaches.
     fn private(&self, path: &str) -> Result<RootedPath, String> {
-        let path = format!("{}/artifacts/{path}", place::private(self.task));
-        RootedPath::new(&self.dirs.root, &path).map_err(|error| error_chain(&error))
+        let path = self.dirs.private(&format!("artifacts/{path}"));
+        path.map_err(|error| error_chain(&error))
     }
 
     async fn download_all(&self) -> Result<(), String> {
@@ -113,9 +109,8 @@ impl ArtifactDownloads<'_> {
         // An earlier attempt may have been interrupted.
         let shown = |error: FsError| error_chain(&error);
         fs.remove_all(&self.private("")?).await.map_err(shown)?;
-        let above = RootedPath::new(&self.dirs.root, &place::private(self.task));
-        let dirs = [(above.map_err(shown)?, 0o700), (self.private("")?, 0o700)];
-        fs.create_dirs(&dirs).await.map_err(shown)?;
+        let dir = self.private("")?;
+        fs.create_dir_all(&dir, 0o700).await.map_err(shown)?;
         let artifacts = self.task.artifacts.iter().enumerate();
         let downloads = artifacts.map(|(index, artifact)| self.begin(index, artifact));
         let downloads: Vec<Download<'_>> = downloads.collect();
@@ -133,8 +128,11 @@ impl ArtifactDownloads<'_> {
     fn begin<'b>(&'b self, index: usize, artifact: &'b Artifact) -> Download<'b> {
         Box::pin(async move {
             let downloaded = self.download(index, artifact).await;
-            let source = &artifact.source;
-            let dir = downloaded.map_err(|why| format!("failed to download {source:?}: {why}"))?;
+            let source = url_without_secrets(&artifact.source);
+            let dir = downloaded.map_err(|why| {
+                let why = without_url_secrets(&why);
+                format!("failed to download {source:?}: {why}")
+            })?;
             Ok((artifact, dir))
         })
     }
@@ -159,7 +157,8 @@ impl ArtifactDownloads<'_> {
                     };
                     tracing::info!(
                         target: "client.artifact", task = %self.task.name,
-                        source = %artifact.source, reason = %failure.message, "trying again"
+                        source = %url_without_secrets(&artifact.source),
+                        reason = %without_url_secrets(&failure.message), "trying again"
                     );
                     self.env.clock.sleep(pause).await;
                 }
@@ -199,7 +198,7 @@ impl ArtifactDownloads<'_> {
         fs.create_dir_all(dir, 0o700).await.map_err(shown)?;
         let path = dir.joined();
         if let Some((user, group)) = request.isolation.user {
-            let given = std::os::unix::fs::chown(&path, Some(user), Some(group));
+            let given = Opened::find(dir).map_err(shown)?.give_to(user, group);
             given.map_err(|error| format!("could not prepare {}: {error}", path.display()))?;
         }
         let limit = match request.source.protocol {
@@ -213,7 +212,7 @@ impl ArtifactDownloads<'_> {
     /// Dropping the future ends the process, because its input ends.
     async fn run_process(&self, request: &Request, dir: &Path) -> Result<(), Failure> {
         let options = self.options;
-        let variables = options.variables.iter();
+        let variables = options.variables.iter().filter(|n| !is_secret_variable(n));
         let variables = variables.filter_map(|name| Some((name, std::env::var_os(name)?)));
         let mut child = Command::new(&options.program)
             .arg(FETCH_ARTIFACT)
@@ -278,14 +277,9 @@ impl ArtifactDownloads<'_> {
         let Some((user, group)) = user_and_group(&user)? else {
             return Ok(());
         };
-        let out = dir.joined().join(request::OUT);
-        let mut result = Ok(());
-        unpack::walk(&out, &mut |path, _| {
-            if let Err(error) = std::os::unix::fs::lchown(path, Some(user), Some(group)) {
-                result = Err(format!("could not change the owner: {error}"));
-            }
-        });
-        result
+        let out = Opened::find(&dir.join(request::OUT)).map_err(|error| error_chain(&error))?;
+        let given = out.give_to(user, group);
+        given.map_err(|error| format!("could not change the owner: {error}"))
     }
 }
 
@@ -314,6 +308,6 @@ fn nobody() -> (u32, u32) {
 fn known_hosts() -> String {
     let home = std::env::var_os("HOME").map(PathBuf::from);
     let file = home.map(|home| home.join(".ssh/known_hosts"));
-    let hosts = file.and_then(|file| std::fs::read_to_string(file).ok());
+    let hosts = file.and_then(|file| host_files::read_to_string(file).ok());
     hosts.unwrap_or_default()
 }

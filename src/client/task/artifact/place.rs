@@ -7,9 +7,9 @@ use futures_util::future::BoxFuture;
 use super::ArtifactDownloads;
 use super::request::OUT;
 use crate::links;
+use tumen_env::files::alloc_dir::PRIVATE;
 use tumen_env::files::alloc_fs::{AllocFs, FsError, RootedPath};
 use tumen_model::error_chain;
-use tumen_model::job::Task;
 use tumen_model::job::artifact::Mode;
 
 /// Moves the result in `dir` to `destination`, which is relative to the task's directory or a path
@@ -25,12 +25,13 @@ pub(super) async fn place(
         Some(inside) => inside.to_string(),
         None => format!("{}/{destination}", of.task.name),
     };
-    let target = RootedPath::new(root, &path).map_err(|error| error_chain(&error))?;
-    let private = private(of.task);
+    let target = of.dirs.dir().following(&path);
+    let target = target.map_err(|error| error_chain(&error))?;
+    let private = format!("{}/{PRIVATE}", of.task.name);
     if target.path.starts_with(&private) {
         return Err("this directory belongs to the agent".to_string());
     }
-    let from = below(dir, OUT);
+    let from = dir.join(OUT);
     let placed = async {
         let fs = of.fs;
         let target = links::resolve(fs, of.dirs, &target).await?;
@@ -45,31 +46,19 @@ pub(super) async fn place(
             fs.create_dir_all(&parent, 0o777).await?;
         }
         for file in fs.list(&from).await? {
-            fs.rename(&below(&from, &file.name), &target).await?;
+            fs.rename(&from.join(&file.name), &target).await?;
         }
         Ok(())
     };
     placed.await.map_err(|error: FsError| error_chain(&error))
 }
 
-/// The directory of a task that only the agent can enter, relative to the allocation's.
-pub(super) fn private(task: &Task) -> String {
-    format!("{}/{}", task.name, links::PRIVATE)
-}
-
-fn below(dir: &RootedPath, name: &str) -> RootedPath {
-    RootedPath {
-        path: dir.path.join(name),
-        ..dir.clone()
-    }
-}
-
 async fn is_dir(fs: &dyn AllocFs, path: &RootedPath) -> bool {
     fs.stat(path).await.is_ok_and(|found| found.is_dir)
 }
 
-/// Moves the content of one directory into another, but nothing to `private`: the agent trusts what
-/// is in there.
+/// Moves the content of one directory into another, but nothing to `private`: the supervisor of an
+/// earlier version may have its files there.
 fn merge<'a>(
     fs: &'a dyn AllocFs,
     from: &'a RootedPath,
@@ -78,7 +67,7 @@ fn merge<'a>(
 ) -> BoxFuture<'a, Result<(), FsError>> {
     Box::pin(async move {
         for entry in fs.list(from).await? {
-            let (source, target) = (below(from, &entry.name), below(to, &entry.name));
+            let (source, target) = (from.join(&entry.name), to.join(&entry.name));
             if target.path == private {
                 return Err(FsError::Escapes(target.shown()));
             }

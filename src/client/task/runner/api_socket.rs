@@ -6,7 +6,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use tumen_drivers::TaskDirs;
 use tumen_drivers::task_env::API_SOCKET;
-use tumen_env::files::alloc_fs::{AllocFs, FsError, RootedPath};
+use tumen_env::files::alloc_fs::{AllocFs, FsError};
 use tumen_rpc::TaskSocket;
 
 /// The socket of one task. It is closed when this is dropped.
@@ -36,9 +36,7 @@ impl ApiSocket {
     }
 
     async fn try_open(&self, fs: &dyn AllocFs, dirs: &TaskDirs) -> Result<(), FsError> {
-        let secrets = dirs.secrets.strip_prefix(&dirs.root);
-        let secrets = secrets.unwrap_or(&dirs.secrets).join(API_SOCKET);
-        let path = RootedPath::new(&dirs.root, &secrets.to_string_lossy())?;
+        let path = dirs.own("secrets")?.join(API_SOCKET);
         let listener = fs.listen(&path).await?;
         let token = CancellationToken::new();
         *self.open.lock() = Some(token.clone().drop_guard());

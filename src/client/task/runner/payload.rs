@@ -1,7 +1,8 @@
 //! Writes the payload of a dispatch to the file that a task asks for.
 
+use crate::links;
 use tumen_drivers::TaskDirs;
-use tumen_env::files::alloc_fs::{AllocFs, FsError, RootedPath};
+use tumen_env::files::alloc_fs::{AllocFs, FsError};
 use tumen_model::Allocation;
 use tumen_model::job::Task;
 
@@ -15,13 +16,11 @@ pub(super) async fn write_payload(
     let (Some(dispatch), Some(file)) = (&alloc.job.spec.dispatch, &task.dispatch_payload) else {
         return Ok(());
     };
-    let file = RootedPath::new(&dirs.local, file)?;
-    if let Some(folder) = file.path.parent().filter(|f| !f.as_os_str().is_empty()) {
-        let folder = RootedPath {
-            path: folder.to_owned(),
-            ..file.clone()
-        };
-        fs.create_dir_all(&folder, 0o777).await?;
+    let mut file = dirs.own("local")?.below(file)?;
+    file.no_links = false;
+    let file = links::resolve(fs, dirs, &file).await?;
+    if fs.stat(&file.above()).await.is_err() {
+        fs.create_dir_all(&file.above(), 0o777).await?;
     }
     fs.write(&file, &dispatch.payload, 0o666).await
 }

@@ -13,6 +13,7 @@ use crate::task::artifact::{ArtifactDownloads, ArtifactOptions};
 use crate::task::templates::{
     SecretSource, SecretValues, TaskReads, TaskTemplates, TaskValues, Variables,
 };
+use crate::task::users::UserRules;
 use tumen_drivers::TaskPaths;
 use tumen_drivers::network::{Networks, resolver};
 use tumen_drivers::task_env::TaskEnv;
@@ -21,7 +22,7 @@ use tumen_drivers::{
     granted_cores, granted_gpus, task_ports,
 };
 use tumen_env::Env;
-use tumen_env::files::alloc_fs::{AllocFs, FsError, MemoryDir, RootedPath};
+use tumen_env::files::alloc_fs::{AllocFs, FsError, MemoryDir};
 use tumen_model::error_chain;
 use tumen_model::job::Task;
 use tumen_model::job::driver_config::DriverConfig;
@@ -33,6 +34,7 @@ pub(super) struct TaskSetup {
     pub(super) env: Env,
     pub(super) fs: Arc<dyn AllocFs>,
     pub(super) artifacts: Arc<ArtifactOptions>,
+    pub(super) users: Arc<UserRules>,
     pub(super) driver: Arc<dyn Driver>,
     pub(super) node: Arc<Node>,
     pub(super) alloc: Arc<Allocation>,
@@ -73,7 +75,6 @@ impl TaskSetup {
             message,
             recoverable: true,
         })?;
-        self.close_private_dir().await?;
         self.limit_secrets(events).await?;
         self.join_network().await.map_err(|error| SetupError {
             kind: "Driver Failure",
@@ -121,24 +122,6 @@ impl TaskSetup {
         Ok(source.read(&self.task.secrets, Some(events)).await)
     }
 
-    /// Creates the directory that only the agent can enter, if tokens of the task will be in it.
-    async fn close_private_dir(&self) -> Result<(), SetupError> {
-        let has_env = self.task.identities.iter().any(|identity| identity.env);
-        if !has_env && self.values.vault.is_none() {
-            return Ok(());
-        }
-        let create = async {
-            let dir = RootedPath::new(&self.dirs.root, &format!("{}/private", self.task.name))?;
-            self.fs.create_dir_all(&dir, 0o700).await
-        };
-        let created: Result<(), FsError> = create.await;
-        created.map_err(|error| SetupError {
-            kind: "Setup Failure",
-            message: error_chain(&error),
-            recoverable: true,
-        })
-    }
-
     /// Gives the directory for secrets its size, if the task asks for one.
     async fn limit_secrets(&self, events: &EventSink) -> Result<(), SetupError> {
         let megabytes = self.task.resources.secrets_mb;
@@ -150,9 +133,8 @@ impl TaskSetup {
             message,
             recoverable,
         };
-        let dir = format!("{}/secrets", self.task.name);
-        let dir =
-            RootedPath::new(&self.dirs.root, &dir).map_err(|e| failed(error_chain(&e), false))?;
+        let dir = self.dirs.own("secrets");
+        let dir = dir.map_err(|e| failed(error_chain(&e), false))?;
         let in_container = matches!(self.task.driver.as_str(), "docker" | "podman");
         match self.fs.mount_memory(&dir, megabytes).await {
             Ok(MemoryDir::Here) if in_container => Err(failed(
@@ -254,6 +236,9 @@ impl TaskSetup {
         let (env, plain) = self.task_env(&self.driver.paths(&self.dirs), found)?;
         let config = DriverConfig::decode(&self.task.driver, &plain).map_err(|m| m.join("\n"))?;
         let network = group.networks.first();
+        let user = env.interpolate(&self.task.user);
+        let allowed = self.users.check(&self.task.driver, &user);
+        allowed.map_err(|denied| denied.to_string())?;
         Ok(TaskSpec {
             alloc: self.alloc.id,
             namespace: self.alloc.namespace.to_string(),
@@ -261,7 +246,7 @@ impl TaskSetup {
             job_name: self.alloc.job.spec.name.clone(),
             group: self.alloc.group.clone(),
             task: self.task.name.clone(),
-            user: env.interpolate(&self.task.user),
+            user,
             uses_cluster_names: resolver::is_needed(&self.task, &env.vars, &plain),
             env: env.vars,
             config,
@@ -315,26 +300,19 @@ fn invalid(message: String) -> SetupError {
 /// parents are closed, so other users of the machine cannot reach them; a driver whose tasks need
 /// the path from the root opens it.
 async fn create_dirs(fs: &dyn AllocFs, dirs: &TaskDirs) -> Result<(), String> {
-    let task = dirs
-        .task
-        .strip_prefix(&dirs.root)
-        .unwrap_or(&dirs.task)
-        .display()
-        .to_string();
-    let wanted = [
-        ("alloc".to_string(), 0o755),
-        ("alloc/logs".to_string(), 0o777),
-        ("alloc/data".to_string(), 0o777),
-        ("alloc/tmp".to_string(), 0o777),
-        (task.clone(), 0o700),
-        (format!("{task}/local"), 0o777),
-        (format!("{task}/secrets"), 0o777),
-        (format!("{task}/tmp"), 0o777),
-    ];
     let create = async {
-        let inside = |(path, mode): (String, u32)| Ok((RootedPath::new(&dirs.root, &path)?, mode));
-        let wanted = wanted.into_iter().map(inside);
-        let wanted = wanted.collect::<Result<Vec<_>, FsError>>()?;
+        let shared = |path| dirs.dir().at(path);
+        let wanted = [
+            (dirs.private("")?, 0o700),
+            (shared("alloc")?, 0o755),
+            (shared("alloc/logs")?, 0o777),
+            (shared("alloc/data")?, 0o777),
+            (shared("alloc/tmp")?, 0o777),
+            (dirs.own("")?, 0o700),
+            (dirs.own("local")?, 0o777),
+            (dirs.own("secrets")?, 0o777),
+            (dirs.own("tmp")?, 0o777),
+        ];
         fs.create_dirs(&wanted).await
     };
     let created: Result<(), FsError> = create.await;
@@ -357,5 +335,20 @@ mod tests {
         let mode = |dir: &Path| std::fs::metadata(dir).unwrap().permissions().mode() & 0o7777;
         let modes = [&dirs.root, &dirs.task, &dirs.secrets].map(|dir| mode(dir));
         assert_eq!(modes, [0o700, 0o700, 0o777]);
+    }
+
+    #[tokio::test]
+    async fn neither_a_name_nor_a_link_gives_a_task_the_whole_allocation() {
+        let dir = tempfile::tempdir().unwrap();
+        let (fs, root) = (Env::real().files, dir.path().join("a1"));
+        for name in [".", "..", "alloc"] {
+            let dirs = TaskDirs::under(&root, name);
+            create_dirs(&*fs, &dirs).await.unwrap_err();
+        }
+        let dirs = TaskDirs::under(&root, "web");
+        std::fs::create_dir_all(&dirs.task).unwrap();
+        std::os::unix::fs::symlink("..", &dirs.local).unwrap();
+        let error = create_dirs(&*fs, &dirs).await.unwrap_err();
+        assert!(error.contains("link"), "{error}");
     }
 }

@@ -16,6 +16,7 @@ use crate::links;
 use tumen_drivers::TaskDirs;
 use tumen_drivers::task_env::TaskEnv;
 use tumen_env::files::alloc_fs::{FsError, NewFile, RootedPath};
+use tumen_env::real::host_files;
 use tumen_env::{AllocFs, Env};
 use tumen_model::error_chain;
 use tumen_model::job::template::{Template, TemplateWait};
@@ -210,11 +211,14 @@ impl TemplateFile {
     }
 
     async fn target(&self, context: &FileContext) -> Result<RootedPath, FsError> {
-        let path = context.values.host.interpolate(&self.template.destination);
-        let file = paths::inside(&context.dirs, &path)?;
+        let destination = &self.template.destination;
         if matches!(self.content, Content::Token(_)) && self.template.env {
-            return Ok(file); // only the agent reads it
+            // Only the agent reads it.
+            let name = destination.trim_start_matches("private/");
+            return context.dirs.private(name);
         }
+        let path = context.values.host.interpolate(destination);
+        let file = paths::inside(&context.dirs, &path)?;
         links::resolve_above(&*context.fs, &context.dirs, &file).await
     }
 
@@ -305,7 +309,7 @@ impl TemplateFile {
         let path = context.values.host.interpolate(&self.template.source);
         let read = async {
             let file = if context.config.disable_file_sandbox && path.starts_with('/') {
-                RootedPath::new("/", &path)?
+                host_files::below("/", &path)?
             } else {
                 let file = paths::inside(&context.dirs, &path)?;
                 links::resolve(&*context.fs, &context.dirs, &file).await?

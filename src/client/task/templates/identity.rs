@@ -29,7 +29,7 @@ pub(super) fn token_files(alloc: AllocId, task: &Task) -> Vec<TokenFile> {
             task: task.name.clone(),
             identity: identity.name.clone(),
         };
-        // Only the agent can enter `private`.
+        // Among the agent's private files.
         let variables = format!("private/identity-{}.env", identity.name);
         let files = [
             (identity.file, identity.path(), false),

@@ -20,7 +20,7 @@ pub(super) fn inside(dirs: &TaskDirs, path: &str) -> Result<RootedPath, FsError>
         format!("{}/{path}", dirs.task.display())
     };
     let below = full[dirs.root.as_os_str().len()..].to_string();
-    RootedPath::new(&dirs.root, &below)
+    dirs.dir().following(&below)
 }
 
 #[cfg(test)]

@@ -274,13 +274,10 @@ impl Inner {
         Some((login.version, Arc::new(data)))
     }
 
-    /// Below the task's directory, where only the agent can enter.
+    /// Among the agent's files, which no task reaches.
     fn file(&self) -> Result<RootedPath, FsError> {
         let (_, dirs) = &self.files;
-        RootedPath::new(
-            &dirs.root,
-            &format!("{}/private/vault.json", self.task.task),
-        )
+        dirs.private("vault.json")
     }
 
     /// Saves the token and the secrets for the next run of the agent.

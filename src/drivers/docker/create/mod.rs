@@ -1,7 +1,7 @@
 //! Builds the engine's create request for a task.
 //!
 //! Options of the job that this node does not allow are refused here. Building a request has no
-//! side effects, but it resolves paths, which tasks may change at any time.
+//! side effects: the sources of its mounts are then opened by [`sources`](super::sources).
 
 mod network;
 mod security;

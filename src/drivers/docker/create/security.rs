@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 use std::str::FromStr;
 
 use bollard::models::{HostConfig, HostConfigCgroupnsModeEnum};
-use rustix::fs::{Mode, OFlags};
 use serde::de::IgnoredAny;
 
 use super::{CreateRequest, list, some};
+use crate::TaskDirs;
+use tumen_env::real::host_files;
 use tumen_model::glob;
 
 /// The capabilities that the engine gives to a container.
@@ -131,7 +131,7 @@ impl CreateRequest<'_> {
             match path {
                 Some(path) if path != "unconfined" && !path.starts_with('{') => {
                     let file = self.spec.dirs.task.join(path);
-                    seccomp_profile(&file)
+                    seccomp_profile(&self.spec.dirs, &file)
                         .map(|profile| format!("seccomp={profile}"))
                         .map_err(|e| {
                             format!("could not read seccomp profile {}: {e}", file.display())
@@ -146,10 +146,11 @@ impl CreateRequest<'_> {
 
 /// Reads a seccomp profile. The job names the file and the agent may read all of them, so nothing but
 /// a profile is passed on or shown.
-fn seccomp_profile(path: &Path) -> Result<String, Box<dyn Error>> {
-    // Does not wait for the other end of a pipe.
-    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
-    let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+fn seccomp_profile(dirs: &TaskDirs, path: &Path) -> Result<String, Box<dyn Error>> {
+    let file = match dirs.locate(path) {
+        Some(inside) => dirs.open(&inside)?.read()?,
+        None => host_files::open(path)?,
+    };
     let about = file.metadata()?;
     if !about.is_file() || about.len() > PROFILE_MAX {
         return Err("it is not a file of at most 1 MiB".into());

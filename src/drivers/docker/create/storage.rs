@@ -1,6 +1,7 @@
 //! The storage part of a create request: bind mounts, volumes, tmpfs.
 
-use std::path::{Component, Path, PathBuf};
+use std::fs::File;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use bollard::models::{
@@ -10,24 +11,24 @@ use bollard::models::{
 
 use super::{CreateRequest, map, some};
 use crate::TaskVolume;
+use crate::docker::sources::is_for_tasks;
+use crate::spec::normal;
+use tumen_env::real::host_files;
+use tumen_model::error_chain;
 use tumen_model::job::driver_config::{MountConfig, MountKind};
 use tumen_model::volume::Propagation;
 
 impl CreateRequest<'_> {
     pub(super) fn binds(&self) -> Result<Vec<String>, String> {
         let dirs = &self.spec.dirs;
-        let own = |dir: &Path| {
-            let found = self.host_path(&dir.display().to_string());
-            found.map(|found| found.display().to_string())
-        };
         let label = match self.options.volumes_selinux_label.as_str() {
             "" => String::new(),
             label => format!(":{label}"),
         };
         let mut binds = vec![
-            format!("{}:/alloc{label}", own(&dirs.alloc)?),
-            format!("{}:/local{label}", own(&dirs.local)?),
-            format!("{}:/secrets{label}", own(&dirs.secrets)?),
+            format!("{}:/alloc{label}", dirs.alloc.display()),
+            format!("{}:/local{label}", dirs.local.display()),
+            format!("{}:/secrets{label}", dirs.secrets.display()),
         ];
         // Tasks must not change the log files that the agent writes.
         let read_only = if label.is_empty() {
@@ -35,7 +36,7 @@ impl CreateRequest<'_> {
         } else {
             format!("{label},ro")
         };
-        binds.push(format!("{}:/alloc/logs{read_only}", own(&dirs.logs())?));
+        binds.push(format!("{}:/alloc/logs{read_only}", dirs.logs().display()));
         for volume in &self.config.volumes {
             let (source, rest) = volume
                 .split_once(':')
@@ -59,18 +60,32 @@ impl CreateRequest<'_> {
         Ok(binds)
     }
 
-    /// The host path for a path in the job, relative to the task's directory. Inside the
-    /// allocation's directory all links are resolved, since a task could change a link before the
-    /// engine follows it.
+    /// The host path for a path in the job, relative to the task's directory. The links in those of
+    /// the allocation are for [`sources`](crate::docker::sources).
     fn host_path(&self, path: &str) -> Result<PathBuf, String> {
         let dirs = &self.spec.dirs;
-        let joined = normal(&dirs.task.join(path));
-        let found = real(&joined);
-        if found.starts_with(real(&dirs.root)) {
-            return Ok(found);
+        let inside = dirs.locate(Path::new(path));
+        if !inside.as_ref().is_some_and(is_for_tasks) {
+            self.require_volumes(path)?;
         }
-        self.require_volumes(path)?;
-        Ok(joined)
+        Ok(inside.map_or_else(|| normal(&dirs.task.join(path)), |path| path.joined()))
+    }
+
+    /// Opens the archive that the option `load` names.
+    pub(in crate::docker) fn image_archive(&self) -> Result<File, String> {
+        let (dirs, name) = (&self.spec.dirs, &self.config.load);
+        let failed = |why: String| format!("Failed to load image from {name}: {why}");
+        let open = |dir: &Path| match dirs.locate(&dir.join(name)) {
+            Some(path) => {
+                let found = dirs.open(&path).map_err(|e| failed(error_chain(&e)))?;
+                found.read().map_err(|e| failed(e.to_string()))
+            }
+            None => {
+                self.require_volumes(name)?;
+                host_files::open(dir.join(name)).map_err(|e| failed(e.to_string()))
+            }
+        };
+        open(&dirs.local).or_else(|error| open(&dirs.task).map_err(|_| error))
     }
 
     fn require_volumes(&self, path: &str) -> Result<(), String> {
@@ -175,36 +190,4 @@ fn host_volume(volume: &TaskVolume) -> String {
         mount.destination,
         options.join(",")
     )
-}
-
-/// The path with `.` and `..` resolved as text.
-fn normal(path: &Path) -> PathBuf {
-    let mut clean = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::ParentDir => drop(clean.pop()),
-            Component::CurDir => {}
-            Component::Normal(_) | Component::RootDir | Component::Prefix(_) => clean.push(part),
-        }
-    }
-    clean
-}
-
-/// The path with all links resolved, as far as it exists. A task could create links that lead out
-/// of its directory.
-fn real(path: &Path) -> PathBuf {
-    let mut rest = Vec::new();
-    let mut at = path;
-    loop {
-        if let Ok(found) = std::fs::canonicalize(at) {
-            return rest.iter().rev().fold(found, |p, part| p.join(part));
-        }
-        match (at.parent(), at.file_name()) {
-            (Some(parent), Some(name)) => {
-                rest.push(name.to_owned());
-                at = parent;
-            }
-            _ => return path.to_path_buf(),
-        }
-    }
 }

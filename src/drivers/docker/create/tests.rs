@@ -156,7 +156,14 @@ fn host_paths_need_permission() {
             "/allocs/a1/other/y:/y",
         ]
     );
-    for volume in ["/etc:/e", "../../../etc:/e"] {
+    for volume in [
+        "/etc:/e",
+        "../../../etc:/e",
+        "..:/e",
+        ".:/e",
+        "../other:/e",
+        "private/x:/e",
+    ] {
         let json = format!(r#"{{"image": "i", "volumes": ["{volume}"]}}"#);
         let error = build(&json, |_, _| {}).unwrap_err();
         assert!(error.starts_with("volumes are not enabled; cannot mount host path"));
@@ -225,33 +232,6 @@ fn host_volumes_are_mounted_without_another_permission() {
         let binds = body.host_config.unwrap().binds.unwrap();
         assert_eq!(binds.last().unwrap(), bind);
     }
-}
-
-#[test]
-fn links_out_of_the_allocation_directory_are_refused() {
-    let dir = tempfile::tempdir().unwrap();
-    let root = dir.path().join("a1");
-    std::fs::create_dir_all(root.join("web/local")).unwrap();
-    std::os::unix::fs::symlink("/etc", root.join("web/local/x")).unwrap();
-    let json = r#"{"image": "i", "volumes": ["local/x/y:/x"]}"#;
-    let dirs = crate::TaskDirs::under(root, "web");
-    let error = build(json, |s, _| s.dirs = dirs).unwrap_err();
-    assert!(error.starts_with("volumes are not enabled"), "{error}");
-}
-
-#[test]
-fn links_inside_the_allocation_directory_are_resolved() {
-    let dir = tempfile::tempdir().unwrap();
-    let root = dir.path().canonicalize().unwrap().join("a1");
-    std::fs::create_dir_all(root.join("web/local")).unwrap();
-    std::fs::create_dir_all(root.join("alloc/data")).unwrap();
-    std::os::unix::fs::symlink("../../alloc/data", root.join("web/local/x")).unwrap();
-    let json = r#"{"image": "i", "volumes": ["local/x:/x"]}"#;
-    let dirs = crate::TaskDirs::under(root.clone(), "web");
-    let body = build(json, |s, _| s.dirs = dirs).unwrap();
-    let binds = body.host_config.unwrap().binds.unwrap();
-    let data = format!("{}:/x", root.join("alloc/data").display());
-    assert_eq!(binds.last(), Some(&data));
 }
 
 #[test]

@@ -81,7 +81,8 @@ impl Capabilities {
         for n in (0..COUNT).filter(|n| self.ambient & 1 << n != 0) {
             thread::configure_capability_in_ambient_set(bit(n), true)?;
         }
-        Ok(())
+        // No program, wherever it is from, makes the task another user or gives it capabilities.
+        Ok(thread::set_no_new_privs(true)?)
     }
 }
 

@@ -19,6 +19,7 @@ use super::capabilities::Capabilities;
 use super::spawn_beside;
 use crate::exec::cgroup::{Cgroup, THIS_PROCESS};
 use crate::exec::{PROGRAM, oom};
+use tumen_env::real::host_files;
 
 /// The hidden subcommand.
 pub(in crate::exec) const ENTER: &str = "__enter";
@@ -146,7 +147,7 @@ fn join_namespaces(pid: u32) -> io::Result<()> {
         ("mnt", LinkNameSpaceType::Mount),
     ];
     for (name, kind) in namespaces {
-        let file = File::open(format!("/proc/{pid}/ns/{name}"))?;
+        let file = host_files::open(format!("/proc/{pid}/ns/{name}"))?;
         rustix::thread::move_into_link_name_space(file.as_fd(), Some(kind))?;
     }
     Ok(())

@@ -13,7 +13,6 @@ pub(super) mod enter;
 pub(super) mod init;
 pub(super) mod root;
 
-use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::fd::AsFd;
 use std::process::{Child, Command, Stdio};
@@ -26,6 +25,8 @@ use super::PROGRAM;
 use capabilities::Capabilities;
 use init::INIT;
 use root::RootSpec;
+
+use tumen_env::real::host_files;
 
 /// The stack size of the threads that start processes.
 const STACK_BYTES: usize = 128 << 10;
@@ -93,7 +94,7 @@ pub(super) fn spawn_beside<T: Send>(
     pid: u32,
     spawn: impl FnOnce() -> io::Result<T> + Send,
 ) -> io::Result<T> {
-    let namespace = File::open(format!("/proc/{pid}/ns/pid"))?;
+    let namespace = host_files::open(format!("/proc/{pid}/ns/pid"))?;
     on_thread(|| {
         let kind = Some(LinkNameSpaceType::ProcessID);
         rustix::thread::move_into_link_name_space(namespace.as_fd(), kind)?;

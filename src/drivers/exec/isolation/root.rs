@@ -4,8 +4,7 @@
 //! The task can write to that directory, also between two starts. So no mount point is found
 //! through a symbolic link.
 
-use std::ffi::CStr;
-use std::fs;
+use std::ffi::{CStr, OsStr};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Component, Path, PathBuf};
@@ -15,7 +14,9 @@ use rustix::io::Errno;
 use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags};
 use serde::{Deserialize, Serialize};
 
-use tumen_env::real::own_mounts;
+use tumen_env::files::alloc_fs::RootedPath;
+use tumen_env::real::{Opened, host_files, own_mounts};
+use tumen_model::error_chain;
 use tumen_model::volume::Propagation;
 
 /// The devices that every task sees.
@@ -37,7 +38,7 @@ const PROC_HIDDEN: [&str; 3] = ["kcore", "keys", "timer_list"];
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::exec) struct RootSpec {
     /// The task's directory.
-    pub(in crate::exec) dir: PathBuf,
+    pub(in crate::exec) dir: RootedPath,
     pub(in crate::exec) mounts: Vec<HostMount>,
     /// The content of `/etc/resolv.conf`, if it differs from the host's: a file.
     pub(in crate::exec) resolv_conf: Option<PathBuf>,
@@ -52,12 +53,25 @@ pub(in crate::exec) struct RootSpec {
 /// A file or directory of the host that the task sees.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::exec) struct HostMount {
-    pub(in crate::exec) source: PathBuf,
+    pub(in crate::exec) source: MountSource,
     pub(in crate::exec) target: PathBuf,
     pub(in crate::exec) read_only: bool,
     /// Whether the task can do without it.
     pub(in crate::exec) optional: bool,
     pub(in crate::exec) propagation: Propagation,
+}
+
+/// What is mounted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::exec) enum MountSource {
+    /// The operator has named it.
+    Host(PathBuf),
+    /// Other tasks may change its path at any time.
+    Alloc(RootedPath),
+}
+
+fn open(path: &RootedPath) -> io::Result<Opened> {
+    Opened::find(path).map_err(|error| io::Error::other(error_chain(&error)))
 }
 
 fn context(what: impl std::fmt::Display) -> impl FnOnce(io::Error) -> io::Error {
@@ -69,16 +83,17 @@ pub(super) fn enter(spec: &RootSpec) -> io::Result<()> {
     // Mounts of the host still appear here, but not the other way round.
     let flags = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
     rustix::mount::mount_change("/", flags)?;
-    let dir = fs::canonicalize(&spec.dir)?;
-    rustix::mount::mount_bind(&dir, &dir)?;
+    let own = open(&spec.dir)?;
+    let dir = host_files::read_link(own.descriptor())?;
+    rustix::mount::mount_bind(own.descriptor(), own.descriptor())?;
     let root = Root { dir };
-    root.restrict(Path::new(""), MountFlags::NODEV)?;
+    root.restrict(Path::new(""), MountFlags::NODEV | MountFlags::NOSUID)?;
     for mount in &spec.mounts {
-        let what = format!(
-            "mount {} at {}",
-            mount.source.display(),
-            mount.target.display()
-        );
+        let source = match &mount.source {
+            MountSource::Host(path) => path.clone(),
+            MountSource::Alloc(path) => path.joined(),
+        };
+        let what = format!("mount {} at {}", source.display(), mount.target.display());
         root.mount_host(mount).map_err(context(what))?;
     }
     root.mount_resolv_conf(spec)
@@ -86,8 +101,6 @@ pub(super) fn enter(spec: &RootSpec) -> io::Result<()> {
     root.mount_dev(spec).map_err(context("mount /dev"))?;
     root.mount_proc().map_err(context("mount /proc"))?;
     root.mount_sys(spec).map_err(context("mount /sys"))?;
-    // The agent's own files.
-    root.mount_new("private", "tmpfs", MountFlags::RDONLY, c"size=4k,mode=700")?;
     change_root(&root.dir, spec.no_pivot_root).map_err(context("change the root directory"))
 }
 
@@ -113,12 +126,7 @@ struct Root {
 impl Root {
     /// Opens the place for a mount, which is created if it is missing. Follows no links.
     fn mount_point(&self, path: &Path, is_dir: bool) -> io::Result<OwnedFd> {
-        let parts = path.components().filter_map(|part| match part {
-            Component::Normal(name) => Some(name),
-            Component::RootDir | Component::CurDir | Component::Prefix(_) => None,
-            Component::ParentDir => None,
-        });
-        let parts: Vec<_> = parts.collect();
+        let parts: Vec<_> = names(path).collect();
         let look = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let mut at = rustix::fs::openat(CWD, &self.dir, look, Mode::empty())?;
         for (n, name) in parts.iter().enumerate() {
@@ -145,7 +153,15 @@ impl Root {
     }
 
     fn mount_host(&self, mount: &HostMount) -> io::Result<()> {
-        let source = match fs::metadata(&mount.source) {
+        let held;
+        let path = match &mount.source {
+            MountSource::Host(path) => path.clone(),
+            MountSource::Alloc(path) => {
+                held = open(path)?;
+                held.descriptor()
+            }
+        };
+        let source = match host_files::metadata(&path) {
             Ok(found) => found,
             Err(error) if mount.optional && error.kind() == io::ErrorKind::NotFound => {
                 return Ok(());
@@ -153,8 +169,8 @@ impl Root {
             Err(error) => return Err(error),
         };
         let target = self.mount_point(&mount.target, source.is_dir())?;
-        rustix::mount::mount_bind_recursive(&mount.source, path_of(&target))?;
-        let mut flags = MountFlags::NODEV;
+        rustix::mount::mount_bind_recursive(&path, path_of(&target))?;
+        let mut flags = MountFlags::NODEV | MountFlags::NOSUID;
         flags.set(MountFlags::RDONLY, mount.read_only);
         self.restrict(&mount.target, flags)?;
         let propagation = match mount.propagation {
@@ -173,12 +189,8 @@ impl Root {
 
     /// Adds flags to the mount at `path` and to those below it.
     fn restrict(&self, path: &Path, flags: MountFlags) -> io::Result<()> {
-        let relative = path.strip_prefix("/").unwrap_or(path);
-        let top = if relative.as_os_str().is_empty() {
-            self.dir.clone()
-        } else {
-            self.dir.join(relative)
-        };
+        let mut top = self.dir.clone();
+        top.extend(names(path));
         for mount in own_mounts()?.iter().filter(|m| m.path.starts_with(&top)) {
             let all = flags | MountFlags::BIND | known_flags(&mount.flags);
             rustix::mount::mount_remount(&mount.path, all, c"")?;
@@ -208,7 +220,7 @@ impl Root {
     /// Mounts a file or directory of the host at the same path.
     fn mount_same(&self, path: &str) -> io::Result<()> {
         let source = Path::new("/").join(path);
-        let target = self.mount_point(Path::new(path), source.is_dir())?;
+        let target = self.mount_point(Path::new(path), host_files::is_dir(&source))?;
         Ok(rustix::mount::mount_bind(&source, path_of(&target))?)
     }
 
@@ -223,7 +235,7 @@ impl Root {
         for (link, target) in LINKS {
             rustix::fs::symlinkat(target, &dev, link)?;
         }
-        if spec.host_ipc && Path::new("/dev/shm").is_dir() {
+        if spec.host_ipc && host_files::is_dir("/dev/shm") {
             self.mount_same("dev/shm")
         } else {
             self.mount_new("dev/shm", "tmpfs", MountFlags::NODEV, c"size=64m,mode=1777")
@@ -234,15 +246,16 @@ impl Root {
         self.mount_new("proc", "proc", MountFlags::NODEV, c"")?;
         for name in PROC_READ_ONLY {
             let path = format!("proc/{name}");
-            if self.dir.join(&path).exists() {
-                let target = self.mount_point(Path::new(&path), self.dir.join(&path).is_dir())?;
+            if host_files::exists(self.dir.join(&path)) {
+                let target =
+                    self.mount_point(Path::new(&path), host_files::is_dir(self.dir.join(&path)))?;
                 rustix::mount::mount_bind(path_of(&target), path_of(&target))?;
                 self.restrict(Path::new(&path), MountFlags::RDONLY)?;
             }
         }
         for name in PROC_HIDDEN {
             let path = format!("proc/{name}");
-            if self.dir.join(&path).exists() {
+            if host_files::exists(self.dir.join(&path)) {
                 let target = self.mount_point(Path::new(&path), false)?;
                 rustix::mount::mount_bind("/dev/null", path_of(&target))?;
             }
@@ -255,11 +268,11 @@ impl Root {
         self.mount_new("sys", "sysfs", MountFlags::NODEV, c"")?;
         if spec.no_network {
             // IFF_UP: a new network has only a loopback interface, which is off.
-            fs::write(self.dir.join("sys/class/net/lo/flags"), "0x1")?;
+            host_files::write(self.dir.join("sys/class/net/lo/flags"), "0x1")?;
         }
         self.restrict(Path::new("sys"), MountFlags::RDONLY)?;
         self.mount_host(&HostMount {
-            source: "/sys/fs/cgroup".into(),
+            source: MountSource::Host("/sys/fs/cgroup".into()),
             target: "/sys/fs/cgroup".into(),
             read_only: true,
             optional: true,
@@ -278,6 +291,15 @@ impl Root {
         let target = rustix::fs::openat2(&root, "etc/resolv.conf", flags, Mode::empty(), inside)?;
         Ok(rustix::mount::mount_bind(file, path_of(&target))?)
     }
+}
+
+/// The way to a mount point, from the root.
+fn names(path: &Path) -> impl Iterator<Item = &OsStr> {
+    path.components().filter_map(|part| match part {
+        Component::Normal(name) => Some(name),
+        Component::RootDir | Component::CurDir | Component::Prefix(_) => None,
+        Component::ParentDir => None,
+    })
 }
 
 /// A path by which the kernel finds an open file.

@@ -13,9 +13,9 @@ use std::thread;
 use rustix::process::Signal;
 
 use super::archive::{self, Archive};
-use super::request::{Failure, Message, OUT, Request};
 use super::unpack::{Unpacker, check_links};
 use super::{checksum, git, http, isolation};
+use crate::task::artifact::request::{Failure, Message, OUT, Request};
 use tumen_model::job::artifact::{Mode, Protocol};
 
 /// The hidden subcommand.

@@ -10,8 +10,8 @@ use lzma_rust2::XzReader;
 use ruzstd::decoding::StreamingDecoder;
 use zip::ZipArchive;
 
-use super::request::Failure;
 use super::unpack::Unpacker;
+use crate::task::artifact::request::Failure;
 use tumen_model::job::artifact::ArchiveChoice;
 
 /// The type of an archive.

@@ -11,7 +11,7 @@ use nix::sched::{CloneFlags, unshare};
 use rustix::mount::{MountPropagationFlags, mount_bind, mount_change};
 use rustix::process::chdir;
 
-use super::request::Isolation;
+use crate::task::artifact::request::Isolation;
 use tumen_env::real::become_user;
 
 /// What programs need to run, to resolve names and to verify certificates.

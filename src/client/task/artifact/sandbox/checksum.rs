@@ -10,7 +10,7 @@ use sha2::digest::DynDigest;
 use sha2::{Sha256, Sha512};
 
 use super::http;
-use super::request::{Failure, Request};
+use crate::task::artifact::request::{Failure, Request};
 use tumen_model::job::artifact::checksum_type;
 
 /// Compares the file with `type:digits`, with digits alone, or with the list at `file:URL`.

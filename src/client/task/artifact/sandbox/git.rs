@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::request::{Failure, Request};
 use super::unpack::tree_size;
+use crate::task::artifact::request::{Failure, Request};
 
 /// Git's settings and keys, below the working directory.
 const HOME: &str = "home";

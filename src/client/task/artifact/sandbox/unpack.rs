@@ -8,7 +8,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
 
-use super::request::Limits;
+use crate::task::artifact::request::Limits;
 
 /// Unpacks one archive.
 pub(super) struct Unpacker {
@@ -100,28 +100,37 @@ impl Unpacker {
             return Err(format!("{path:?} is not the name of a file"));
         }
         let target = self.create_parents(&relative)?;
-        self.files += 1;
-        if self.files > self.limits.unpacked_files {
-            let limit = self.limits.unpacked_files;
-            return Err(format!(
-                "it has more than {limit} files, which is the limit"
-            ));
-        }
+        self.count()?;
         match fs::remove_file(&target) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(path)(error)),
             Ok(()) | Err(_) => Ok(target),
         }
     }
 
+    /// Counts a new entry of any type.
+    fn count(&mut self) -> Result<(), String> {
+        self.files += 1;
+        let limit = self.limits.unpacked_files;
+        if self.files > limit {
+            return Err(format!(
+                "it has more than {limit} files and directories, which is the limit"
+            ));
+        }
+        Ok(())
+    }
+
     /// Creates the parents of a path, none of which may be a link.
-    fn create_parents(&self, relative: &Path) -> Result<PathBuf, String> {
+    fn create_parents(&mut self, relative: &Path) -> Result<PathBuf, String> {
         let mut at = self.root.clone();
         for part in relative.parent().into_iter().flat_map(Path::components) {
             at.push(part);
             match fs::symlink_metadata(&at) {
                 Ok(found) if found.is_dir() => {}
                 Ok(_) => return Err(format!("{} is not a directory", at.display())),
-                Err(_) => fs::create_dir(&at).map_err(failed(relative))?,
+                Err(_) => {
+                    self.count()?;
+                    fs::create_dir(&at).map_err(failed(relative))?;
+                }
             }
         }
         Ok(self.root.join(relative))
@@ -261,6 +270,17 @@ mod tests {
             check_links(root).unwrap();
             symlink("../..", root.join("a/bad")).unwrap();
             assert!(check_links(root).unwrap_err().contains("a/bad"));
+        });
+    }
+
+    #[test]
+    fn directories_count_as_files() {
+        with_unpacker(|unpacker, _| {
+            for _ in 0..2 {
+                unpacker.dir(Path::new("a/b/c")).unwrap();
+            }
+            let error = unpacker.file(Path::new("d/e/f"), 0o644, &mut io::empty());
+            assert!(error.unwrap_err().contains("more than 5 files"));
         });
     }
 

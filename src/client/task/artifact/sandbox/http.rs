@@ -7,7 +7,7 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 use ureq::{Agent, Body, Error};
 
 use super::process::save;
-use super::request::{Failure, Request};
+use crate::task::artifact::request::{Failure, Request};
 use tumen_env::tls::provider;
 
 const CONNECT_MAX: Duration = Duration::from_secs(30);

@@ -1,0 +1,16 @@
+//! The code of the [process] that downloads and unpacks one artifact. Nothing here runs in the agent.
+
+#![allow(
+    clippy::disallowed_methods,
+    reason = "the process has no rights but to write to its own directory, which no task reaches"
+)]
+
+mod archive;
+mod checksum;
+mod git;
+mod http;
+mod isolation;
+mod process;
+mod unpack;
+
+pub use process::{FETCH_ARTIFACT, fetch_artifact_main};
