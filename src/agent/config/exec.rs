@@ -43,11 +43,8 @@ impl ConfigReader<'_> {
         let default = UserRules::default();
         let denied = self.option_list(&["user.denylist", "user.blacklist"]);
         let drivers = self.option_list(&["user.checked_drivers"]);
-        let drivers = drivers.map(|all| {
-            // Refuses names that no driver has.
-            self.driver_names("user.checked_drivers");
-            all
-        });
+        // Refuses names that no driver has.
+        self.driver_names("user.checked_drivers");
         UserRules {
             denied: denied.unwrap_or(default.denied),
             drivers: drivers.unwrap_or(default.drivers),

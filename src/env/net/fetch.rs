@@ -13,6 +13,7 @@ use url::{Position, Url, form_urlencoded};
 use super::http1;
 use crate::tls::{self, ClientConfig};
 use crate::{Conn, Env, timeout};
+use tumen_model::text::secrets::without_url_passwords;
 
 const REDIRECTS_MAX: u32 = 5;
 
@@ -92,7 +93,7 @@ impl Fetch<'_> {
         let limit = self.limits.time;
         let sent = timeout(&*env.clock, limit, self.follow(env)).await;
         let sent = sent.unwrap_or_else(|_| Err(format!("no response within {limit:?}")));
-        sent.map_err(|error| format!("{}: {error}", self.url))
+        sent.map_err(|error| without_url_passwords(&format!("{}: {error}", self.url)))
     }
 
     async fn follow(&self, env: &Env) -> Result<Response<Bytes>, String> {
@@ -253,12 +254,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn errors_name_the_address() {
+    async fn errors_name_the_address_without_its_password() {
         let get = Fetch {
-            url: "ftp://example.com",
+            url: "ftp://me:hunter2@example.invalid",
             ..Fetch::default()
         };
         let error = get.send(&Env::real()).await.unwrap_err();
-        assert_eq!(error, "ftp://example.com: the scheme ftp is not supported");
+        assert_eq!(
+            error,
+            "ftp://redacted@example.invalid: the scheme ftp is not supported"
+        );
     }
 }

@@ -16,6 +16,7 @@ use crate::state_db::{StateDb, VaultAttributes};
 use tumen_env::files::store::StoreError;
 use tumen_env::net::fetch::Limits;
 use tumen_model::job::vault::DEFAULT_CLUSTER;
+use tumen_model::text::secrets::without_url_passwords;
 
 /// How often Vault is asked until it has responded, and then.
 const RETRY: Duration = Duration::from_secs(15);
@@ -94,7 +95,9 @@ impl Vault {
             }
             (Value::Bool(false), _) => "it is not initialized".to_string(),
             (_, Value::Bool(true)) => "it is sealed".to_string(),
-            _ => format!("{} is not a Vault: {status}", self.config.address),
+            _ => {
+                without_url_passwords(&format!("{} is not a Vault: {status}", self.config.address))
+            }
         };
         Err(VaultError::Unreachable(problem))
     }
