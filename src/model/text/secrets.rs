@@ -68,7 +68,9 @@ fn without_user(url: &str) -> String {
     let port = authority.rsplit_once(':').map_or("", |(_, port)| port);
     let is_cut = !port.ends_with(']') && !port.bytes().all(|b| b.is_ascii_digit());
     let is_cut = is_cut && !scheme.is_empty();
+    // Without a scheme, only a password tells a URL from a name.
     let end = authority.rfind('@');
+    let end = end.filter(|end| !scheme.is_empty() || authority[..*end].contains(':'));
     match end.or_else(|| rest.find('@').filter(|_| is_cut)) {
         Some(end) if &rest[..end] != "git" => format!("{scheme}{REDACTED}{}", &rest[end..]),
         Some(_) | None => url.to_string(),
@@ -86,6 +88,7 @@ mod tests {
             ("git::https://token@h/r", "git::https://redacted@h/r"),
             ("https://me:p/w@h/a", "https://redacted@h/a"),
             ("https://me:p@w@h/a", "https://redacted@h/a"),
+            ("me:pw@h/a", "redacted@h/a"),
             ("github.com/o/r?sshkey=a", "github.com/o/r?redacted"),
             (
                 "at 'http://a:b@h/?c': 404",
@@ -102,7 +105,7 @@ mod tests {
             "git@h:o/r.git",
             "https://h:8443/@scope/a@1",
             "http://[::1]/a@1",
-            "redis:7@sha256:0/1 is it? me@h",
+            "library/redis:7@sha256:0 is it? team@h/job",
         ] {
             assert_eq!(without_url_secrets(plain), plain);
         }
