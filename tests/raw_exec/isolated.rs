@@ -187,6 +187,7 @@ async fn mount_points_are_not_found_through_links() {
     assert!(!outside.path().join("new").exists());
 }
 
+/// Threat: setuid
 #[tokio::test]
 async fn no_program_makes_a_task_root() {
     require!(Root, Namespaces);
@@ -205,6 +206,7 @@ async fn no_program_makes_a_task_root() {
     assert_eq!(f.log("stdout"), expected, "{}", f.log("stderr"));
 }
 
+/// Threat: swapped-mount
 #[tokio::test]
 async fn the_source_of_a_mount_is_not_found_through_a_link() {
     require!(Root, Namespaces);
@@ -217,6 +219,7 @@ async fn the_source_of_a_mount_is_not_found_through_a_link() {
     assert!(error.contains("there is a link in its path"), "{error}");
 }
 
+/// Threat: read-only-volume
 #[tokio::test]
 async fn a_volume_is_read_only_however_its_destination_is_spelled() {
     require!(Root, Namespaces);

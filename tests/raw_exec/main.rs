@@ -344,6 +344,7 @@ async fn orphaned_tasks_are_killed() {
     assert_eq!(f.driver.wait(&handle).await.signal, 9);
 }
 
+/// Threat: planted-link
 #[tokio::test]
 async fn the_agent_writes_through_no_link_of_a_task() {
     let f = Fixture::new();
@@ -360,6 +361,8 @@ async fn the_agent_writes_through_no_link_of_a_task() {
 }
 
 /// Earlier versions have kept the supervisor's files where a task can write.
+///
+/// Threat: forged-record
 #[tokio::test]
 async fn a_task_does_not_choose_what_the_agent_kills() {
     let (victim, f) = (Fixture::new(), Fixture::new());

@@ -343,6 +343,7 @@ fn services_in_the_mesh_get_a_proxy() {
     assert_eq!(upstreams, ["my-db", "api"]);
 }
 
+/// Threat: reserved-names
 #[test]
 fn a_task_has_neither_the_name_of_a_parent_directory_nor_the_driver_of_proxies() {
     for (key, value, why) in [

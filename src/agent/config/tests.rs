@@ -191,6 +191,7 @@ fn the_network_interface_must_exist() {
     assert_eq!(error, expected);
 }
 
+/// Threat: ignored-guard
 #[test]
 fn an_option_that_forbids_something_works_or_is_refused() {
     let with = |options: &str| {

@@ -56,6 +56,7 @@ fn id_of(name: &str) -> Option<u32> {
 mod tests {
     use super::*;
 
+    /// Threat: root-task
     #[test]
     fn isolated_tasks_are_not_root_by_any_name() {
         let rules = UserRules::default();

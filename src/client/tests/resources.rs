@@ -28,6 +28,7 @@ fn a_task_gets_what_the_scheduler_granted() {
     assert_eq!(resources, expected);
 }
 
+/// Threat: root-task
 #[tokio::test(start_paused = true)]
 async fn a_task_does_not_start_as_a_denied_user() {
     let node = TestNode::new(61);

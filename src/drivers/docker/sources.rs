@@ -258,6 +258,7 @@ mod tests {
         }
     }
 
+    /// Threat: swapped-mount
     #[test]
     fn no_link_leads_a_mount_out_of_the_tasks_directories() {
         let f = Fixture::new();
@@ -287,6 +288,7 @@ mod tests {
         assert!(found.is_dir());
     }
 
+    /// Threat: swapped-mount
     #[test]
     fn a_source_that_is_swapped_later_stays_what_was_opened() {
         tumen_test_support::require!(Root, Mounts);

@@ -363,6 +363,7 @@ mod tests {
         assert_eq!(mode.mode() & 0o111, 0o111);
     }
 
+    /// Threat: agent-environment
     #[test]
     fn tasks_inherit_no_secret_of_the_agent() {
         let mut options = ExecOptions::default();

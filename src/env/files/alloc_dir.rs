@@ -82,6 +82,7 @@ mod tests {
     use crate::AllocFs;
     use crate::real::RealAllocFs;
 
+    /// Threat: planted-link
     #[tokio::test]
     async fn no_link_leads_to_another_allocation_or_to_the_agents_files() {
         let parent = tempfile::tempdir().unwrap();

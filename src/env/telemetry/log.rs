@@ -508,6 +508,7 @@ mod tests {
         );
     }
 
+    /// Threat: url-passwords
     #[test]
     fn no_line_has_the_password_of_a_url() {
         let mut line = line(Level::Info, "");

@@ -222,6 +222,7 @@ mod tests {
     use super::*;
     use tumen_env::real::RealAllocFs;
 
+    /// Threat: planted-link
     #[tokio::test]
     async fn a_sticky_disk_takes_no_data_from_behind_a_link() {
         let parent = tempfile::tempdir().unwrap();

@@ -140,6 +140,7 @@ fn limits_follow_the_resources() {
     );
 }
 
+/// Threat: host-paths
 #[test]
 fn host_paths_need_permission() {
     let json = r#"{"image": "i", "volumes": ["local/x:/x:ro", "../other/y:/y"]}"#;

@@ -273,6 +273,7 @@ mod tests {
         });
     }
 
+    /// Threat: archive-bomb
     #[test]
     fn directories_count_as_files() {
         with_unpacker(|unpacker, _| {
