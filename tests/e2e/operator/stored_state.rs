@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use tumen::model::Secret;
+
 use crate::harness::Agent;
 
 const JOB: &str = r#"job "with-secret" {
@@ -86,20 +88,24 @@ fn a_redacted_snapshot_gives_no_access() {
     std::fs::write(agent.path("secret"), SECRET).unwrap();
     let accessor = format!("-accessor={ACCESSOR}");
     agent.ok(&["acl", "token", "create", "-policy=p", &accessor, "secret"]);
-    // The bytes of that secret.
-    let has_secret = |file: &str| {
-        let script = format!("tar xzOf {file} state.bin | grep -ac SECRETOFTHETOKEN || true");
-        agent.shell(&script) != "0\n"
+    let has = |file: &str, secret: Secret| {
+        let script = format!("tar xzOf {file} state.bin | od -An -v -tx1 | tr -d ' \\n'");
+        agent
+            .shell(&script)
+            .contains(&secret.0.simple().to_string())
     };
+    let secret = Secret(SECRET.parse().unwrap());
+    // With the digest, the token works in a cluster that is restored from the snapshot.
+    let has_digest = |file: &str| has(file, secret.digest());
     agent.ok(&["operator", "snapshot", "save", "a.snap"]);
-    assert!(has_secret("a.snap"));
+    assert!(has_digest("a.snap") && !has("a.snap", secret));
     let shown = agent.ok(&["operator", "snapshot", "state", "a.snap"]);
     assert!(shown.contains(ACCESSOR) && !shown.contains(SECRET) && !shown.contains("hunter2"));
 
     agent.shell("chmod 600 a.snap; tumen operator snapshot redact a.snap");
     assert_eq!(agent.shell("stat -c %a a.snap"), "600\n");
     agent.ok(&["operator", "snapshot", "save", "-redact", "b.snap"]);
-    assert!(!has_secret("a.snap") && !has_secret("b.snap"));
+    assert!(!has_digest("a.snap") && !has_digest("b.snap"));
     let filter = "-filter=ID == `with-secret`";
     let state = json(&agent, &["operator", "snapshot", "state", filter, "a.snap"]);
     assert_eq!(state["Jobs"][0]["ID"], "with-secret");
