@@ -75,7 +75,8 @@ impl AgentStreams {
         from: &Request,
         received: Permitted<StreamRequest>,
     ) -> Result<LogFrames, NodeError> {
-        let has_permit = received.permit.is_some();
+        // Without ACLs anybody gets a permit, which must not replace `enable_debug`.
+        let has_permit = received.permit.is_some() && self.agent.info().acl_enabled;
         let request = if has_permit {
             self.permits.admit(from, received).await?
         } else {
