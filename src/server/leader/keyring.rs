@@ -28,7 +28,7 @@ enum Step {
     Create,
     Replace,
     Publish(Uuid),
-    /// Encrypt the secrets of tokens and auth methods.
+    /// Encrypt the secrets of tokens and auth methods that an older version has stored.
     Reseal,
     Reencrypt(Uuid),
     Remove(Uuid),
@@ -80,32 +80,34 @@ fn next_step(view: &Snapshot, thresholds: RootKeyThresholds, now: Timestamp) -> 
     if let Some(key) = published.filter(|key| key.publish_time <= now) {
         return Step::Publish(key.id);
     }
-    if secrets::acl::needs_reseal(view) {
-        return Step::Reseal;
-    }
     if let Some(key) = with(RootKeyState::Rekeying).next() {
         return Step::Reencrypt(key.id);
+    }
+    if secrets::acl::needs_reseal(view) {
+        return Step::Reseal;
     }
     let replace_at = active.create_time.plus(thresholds.rotation);
     if replace_at <= now && published.is_none() {
         return Step::Replace;
     }
-    let is_used = |id| {
-        let variables = view.variables().map(|row| row.items.key);
-        variables
-            .chain(view.acl().sealing_keys())
-            .any(|key| key == id)
-    };
     // Tokens of tasks are signed with a key until it is replaced, and for a while after that.
     let replaced = active.create_time.max(active.publish_time);
     let is_old = |key: &&&RootKeyMeta| key.create_time.max(replaced).plus(thresholds.gc) <= now;
     let mut old = with(RootKeyState::Inactive).filter(is_old);
-    if let Some(key) = old.find(|key| !is_used(key.id)) {
+    if let Some(key) = old.find(|key| !is_used(view, key.id)) {
         return Step::Remove(key.id);
     }
     let times = published.map(|key| key.publish_time).into_iter();
     let times = times.chain([replace_at, now.plus(thresholds.gc)]);
     Step::Wait(times.filter(|at| *at > now).min())
+}
+
+/// Whether something is encrypted with a key.
+fn is_used(view: &Snapshot, key: Uuid) -> bool {
+    let variables = view.variables().map(|row| row.items.key);
+    variables
+        .chain(view.acl().sealing_keys())
+        .any(|id| id == key)
 }
 
 async fn perform(ctx: &Ctx, step: Step) -> Result<(), ApiError> {
@@ -136,7 +138,7 @@ async fn change_keys(ctx: &Ctx, change: RootKeyChange) -> Result<(), ApiError> {
     }
 }
 
-/// Encrypts every variable of an old key with the active one.
+/// Encrypts everything of an old key with the active one.
 async fn reencrypt(ctx: &Ctx, old: Uuid) -> Result<(), ApiError> {
     loop {
         let view = ctx.snapshot();
@@ -169,14 +171,11 @@ async fn reencrypt(ctx: &Ctx, old: Uuid) -> Result<(), ApiError> {
             return Err(error);
         }
         if batch.is_empty() {
+            secrets::acl::reseal(ctx).await?;
             // Writes that began with the old key are in the state after this.
             let _quiet = ctx.secrets.writing.write().await;
-            let view = ctx.snapshot();
-            if view.variables().any(|row| row.items.key == old) {
+            if is_used(&ctx.snapshot(), old) {
                 continue;
-            }
-            if view.acl().sealing_keys().any(|key| key == old) {
-                return Ok(()); // they are the next step
             }
             change_keys(ctx, RootKeyChange::Reencrypted(old)).await?;
             tracing::info!(target: "server", key = %old, "no variable is encrypted with the old root key any more");

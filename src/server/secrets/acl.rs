@@ -181,18 +181,26 @@ pub(crate) fn needs_reseal(view: &Snapshot) -> bool {
 pub(crate) async fn reseal(ctx: &Ctx) -> Result<(), ApiError> {
     let _writing = ctx.secrets.writing.read().await;
     active_key(ctx).await?;
-    let (mut tokens, mut methods) = outdated(&ctx.snapshot());
-    let mut failure = Ok(());
-    for token in &mut tokens {
-        open_token(ctx, token, None).await;
-        if let Some(sealed) = &token.sealed {
-            failure = Err(ApiError::Unavailable(missing_key(sealed.key)));
+    let (old_tokens, old_methods) = outdated(&ctx.snapshot());
+    let (mut tokens, mut methods, mut failure) = (Vec::new(), Vec::new(), Ok(()));
+    for mut token in old_tokens {
+        open_token(ctx, &mut token, None).await;
+        match &token.sealed {
+            Some(sealed) => failure = Err(ApiError::Unavailable(missing_key(sealed.key))),
+            None => {
+                seal_token(ctx, &mut token).await;
+                tokens.push(token);
+            }
         }
-        seal_token(ctx, token).await;
     }
-    for method in &mut methods {
-        failure = open_method(ctx, method).await.and(failure);
-        seal_method(ctx, method).await?;
+    for mut method in old_methods {
+        match open_method(ctx, &mut method).await {
+            Err(error) => failure = Err(error),
+            Ok(()) => {
+                seal_method(ctx, &mut method).await?;
+                methods.push(method);
+            }
+        }
     }
     while !tokens.is_empty() || !methods.is_empty() {
         let change = AclChange::Reseal {

@@ -152,5 +152,16 @@ async fn tokens_work_and_can_be_made_without_the_root_keys() {
         .await;
     cluster.read_as(&reader, Read::Nodes).await.unwrap();
     assert!(cluster.read_back(&admin, "reader").await.sealed.is_some());
+
+    // What cannot be encrypted again is not written again and again.
+    let rotate = Op::RotateRootKey(RotateRootKey {
+        full: true,
+        publish_time: Timestamp::UNSET,
+    });
+    cluster.call_as(&admin, rotate).await.unwrap();
+    let index = cluster.raft.store().snapshot().index();
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(cluster.raft.store().snapshot().index(), index);
+    cluster.read_as(&admin, Read::Nodes).await.unwrap();
     cluster.stop().await;
 }
