@@ -256,6 +256,9 @@ pub enum Read {
         #[serde(with = "VariantSince::<6>")] Box<PermitScope>,
         Box<Permit>,
     ),
+    /// Whether the server that responds has `acl.enabled`. → [`Body::AclSetting`]
+    #[serde(with = "UnitSince::<6>")]
+    AclSetting,
 }
 
 /// The response to a [`Query`].
@@ -324,6 +327,7 @@ pub enum Body {
     Replicated(#[serde(with = "VariantSince::<5>")] Box<Replicated>),
     Rollout(#[serde(with = "VariantSince::<5>")] Progress),
     Permit(#[serde(with = "VariantSince::<6>")] Permit),
+    AclSetting(#[serde(with = "VariantSince::<6>")] bool),
 }
 
 /// The Raft cluster as one server sees it.

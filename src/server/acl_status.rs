@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::sync::watch;
 
 use super::Ctx;
 use tumen_model::acl::AclWrite;
 use tumen_model::{Access, Caller, ClusterView, Level, RequestId};
-use tumen_rpc::{AclStatus, Api, ApiError, Call, Op, Query, read};
+use tumen_rpc::api::RaftServer;
+use tumen_rpc::wire::{ApiRequest, ApiResponse};
+use tumen_rpc::{AclStatus, Api, ApiError, Body, Call, ConnKind, Op, Query, Read, read};
 use tumen_state::acl_command::AclChange;
 use tumen_state::{Change, Key, Snapshot, Table};
 
@@ -65,8 +68,13 @@ pub(super) async fn settle(ctx: Arc<Ctx>, leader: Arc<dyn Api>) {
     loop {
         let status = *changes.borrow_and_update();
         if ctx.acl.enabled && status != AclStatus::Enabled {
-            if let Err(error) = enable(&ctx, &*leader).await {
-                tracing::debug!(target: "server", %error, "ACLs are not enabled for the cluster yet");
+            match enable(&ctx, &*leader).await {
+                Ok(()) => {
+                    tracing::info!(target: "server", "`acl.enabled` has enabled ACLs for the cluster")
+                }
+                Err(error) => {
+                    tracing::debug!(target: "server", %error, "ACLs are not enabled for the cluster yet")
+                }
             }
         } else if status == AclStatus::Unknown {
             let asked = read::authorize(Access::Management).send(&*leader, Query::now);
@@ -93,6 +101,31 @@ async fn enable(ctx: &Ctx, leader: &dyn Api) -> Result<(), ApiError> {
         caller: Caller::Agent,
     };
     leader.call(call).await.map(drop)
+}
+
+/// A server that would enable ACLs again, among those that respond.
+pub(super) async fn configured_server(ctx: &Ctx) -> Option<String> {
+    if ctx.acl.enabled {
+        return Some("the leader".to_owned());
+    }
+    let pool = &ctx.cluster.as_ref()?.pool;
+    let request = &ApiRequest::Read {
+        forwarded: true,
+        query: Query {
+            caller: Caller::Agent,
+            ..Query::stale(Read::AclSetting)
+        },
+    };
+    let ask = |server: RaftServer| async move {
+        let response = pool.call(server.addr, ConnKind::Api, request, CALL_TIMEOUT);
+        let is_set = matches!(
+            response.await,
+            Ok(ApiResponse::Read(Ok(read))) if read.body == Body::AclSetting(true)
+        );
+        is_set.then(|| format!("server {}", server.name))
+    };
+    let others = ctx.raft.view().servers.into_iter().filter(|s| !s.leader);
+    join_all(others.map(ask)).await.into_iter().flatten().next()
 }
 
 /// Enables ACLs before the first call of a term, so that no client of a new cluster sees them

@@ -422,6 +422,7 @@ impl Fake {
             Read::Acl(_)
             | Read::Replicated
             | Read::Rollout(..)
+            | Read::AclSetting
             | Read::Permit(_)
             | Read::VerifyPermit(..) => {
                 return Err(ApiError::BadRequest("ACL support disabled".to_string()));

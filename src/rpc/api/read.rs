@@ -64,6 +64,7 @@ macro_rules! reads {
 }
 
 reads! {
+    acl_setting() -> bool = AclSetting => AclSetting;
     permit(scope: Box<PermitScope>) -> Permit = Permit(scope) => Permit;
     verify_permit(scope: Box<PermitScope>, permit: Box<Permit>) -> Permit
         = VerifyPermit(scope, permit) => Permit;

@@ -175,7 +175,7 @@ fn of_read(view: &Snapshot, query: &Query) -> Access {
         }
         Read::Variable { namespace, path } => variable(namespace, path, VariableCapability::Read),
         Read::Quotas => Access::ReadQuotas,
-        Read::Snapshot | Read::RootKeys | Read::Replicated => Access::Management,
+        Read::Snapshot | Read::RootKeys | Read::Replicated | Read::AclSetting => Access::Management,
         Read::Acl(read) => match read {
             AclRead::Tokens => Access::Management,
             // Who signs in has to know how.
@@ -431,6 +431,7 @@ pub(super) fn visible(rights: &Rights, query: &Query, mut body: Body) -> Body {
         | Body::Replicated(_)
         | Body::Rollout(_)
         | Body::Permit(_)
+        | Body::AclSetting(_)
         | Body::Acl(_) => {}
     }
     body

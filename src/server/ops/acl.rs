@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::{CallCtx, sign_in};
 use crate::access::policies_of;
+use crate::acl_status::configured_server;
 use crate::{Ctx, secrets};
 use tumen_auth::policy::Policy;
 use tumen_env::files::disk::read_all;
@@ -211,10 +212,11 @@ pub(super) async fn write(call: &CallCtx<'_>, op: AclWrite) -> Result<CallRespon
         }),
         AclWrite::CreateOneTimeToken => one_time_token(ctx, &view, call.caller),
         AclWrite::ExchangeOneTimeToken(secret) => exchange(ctx, &view, secret),
-        AclWrite::SetEnabled(false) if ctx.acl.enabled => {
-            return bad_request(
-                "the leader has `acl.enabled` in its configuration: remove it from all servers first",
-            );
+        AclWrite::SetEnabled(false) if let Some(server) = configured_server(ctx).await => {
+            return bad_request(format!(
+                "{server} has `acl.enabled` in its configuration: remove it from all servers, and \
+                 restart them first"
+            ));
         }
         AclWrite::SetEnabled(enabled) => Ok(AclChange::SetEnabled(enabled)),
         AclWrite::SignIn(op) => return sign_in::write(call, op).await,

@@ -212,7 +212,8 @@ fn keys(read: &Read) -> Vec<Key> {
         | Read::Authenticate
         | Read::Introduction(_)
         | Read::Permit(_)
-        | Read::VerifyPermit(..) => Vec::new(),
+        | Read::VerifyPermit(..)
+        | Read::AclSetting => Vec::new(),
         Read::Replicated => [Table::Acl, Table::Namespaces, Table::Pools]
             .map(Key::Table)
             .into(),
@@ -364,6 +365,7 @@ async fn body(
         Read::Replicated => Body::Replicated(Box::new(replicated(ctx, view).await)),
         Read::Rollout(key, id) => Body::Rollout(multiregion::progress(view, key, *id)),
         Read::Quotas => Body::Quotas(view.quotas()),
+        Read::AclSetting => Body::AclSetting(ctx.acl.enabled),
         Read::Permit(scope) => Body::Permit(permit::issue(ctx, view, &query.caller, scope).await?),
         Read::VerifyPermit(scope, shown) => {
             permit::verify(ctx, view, scope, shown).await?;

@@ -151,6 +151,7 @@ async fn every_typed_read_gets_the_body_that_it_expects() {
 
     reader.caller = Caller::Agent;
     reader.check(read::trust()).await;
+    reader.check(read::acl_setting()).await;
     let scope = Box::new(PermitScope {
         agent: ([10, 0, 0, 1], 4647).into(),
         right: AgentRight::Access(Access::ReadAgent),

@@ -66,6 +66,11 @@ fn agents_without_the_acl_block_enforce_acls() {
         cluster.heal();
         cluster.start("s1").await;
         cluster.wait_until_ready().await;
+        let disabled = cluster
+            .call(Method::PUT, "/v1/acl/disable", Value::Null)
+            .await;
+        let refusal = disabled.err().unwrap();
+        assert!(refusal.contains("server s1 has `acl.enabled`"), "{refusal}");
     });
 }
 

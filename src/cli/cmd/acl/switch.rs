@@ -16,8 +16,8 @@ pub struct EnableArgs {
 
 /// Disable ACLs on all agents of the cluster
 ///
-/// It needs a management token. Tokens and policies are kept. A server with `acl.enabled` in its
-/// configuration enables ACLs again.
+/// It needs a management token. Tokens and policies are kept. No server may have `acl.enabled` in its
+/// configuration: one that starts with it enables ACLs again.
 #[derive(Debug, clap::Args)]
 pub struct DisableArgs {
     #[command(flatten)]
