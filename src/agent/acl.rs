@@ -41,10 +41,11 @@ impl AclSwitch {
     }
 }
 
-/// Says what is open if the cluster has no ACLs. `api` has no rights of its own.
-pub(super) async fn warn_if_disabled(env: Env, api: Arc<dyn Api>) {
+/// Says what is open if the cluster has no ACLs, or still has the policy with which `operator secure`
+/// begins. `api` has no rights of its own.
+pub(super) async fn warn_if_open(env: Env, api: Arc<dyn Api>) {
     loop {
-        let asked = read::authorize(Access::Management).send(&*api, Query::now);
+        let asked = read::authorize(Access::ChangeOperator).send(&*api, Query::now);
         match asked.await {
             Ok(_) => break,
             Err(ApiError::Denied) => return,
@@ -53,7 +54,7 @@ pub(super) async fn warn_if_disabled(env: Env, api: Arc<dyn Api>) {
     }
     tracing::warn!(
         target: "agent",
-        "this secure cluster has no ACLs: every user and task on its machines can run jobs, read \
-         variables and create join tokens. `tumen operator secure` enables them"
+        "this secure cluster asks for no ACL token: every user and task on its machines can run jobs \
+         and read variables. `tumen operator secure` closes it"
     );
 }

@@ -66,9 +66,8 @@ impl Builder {
         let push = http::push_metrics(app.clone(), push, token.clone());
         let tasks = http::serve_tasks(task_sockets, app.clone(), token.clone());
         let regions = http::serve_regions(tunnels, app.clone(), token.clone());
-        let warning = acl::warn_if_disabled(self.env.clone(), app.api.clone());
-        let warns = self.config.secure && !self.config.acl.enabled;
-        let warning = OptionFuture::from(warns.then_some(warning));
+        let warning = acl::warn_if_open(self.env.clone(), app.api.clone());
+        let warning = OptionFuture::from(self.config.secure.then_some(warning));
         let warning = token.clone().run_until_cancelled_owned(warning);
         let serve = http::serve(self.tls.http_listener(listener), app, token.clone());
         let expiry = self.tls.clone().warn_of_expiry(token.clone());

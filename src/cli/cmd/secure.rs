@@ -183,20 +183,12 @@ fn finish(ctx: &mut Ctx, args: &SecureArgs, client: &Client) -> CommandResult {
     let question =
         "All agents have a certificate. Refuse agents without, and requests without a token?";
     if !args.yes && !ctx.confirm(question)? {
-        ctx.println("Nothing was changed");
+        ctx.println("The cluster stays open: run this command again to close it");
         return Ok(OK);
     }
     require_tls(client)?;
     enable_acls(client)?;
-    let is_open = match client.get(OPEN_POLICY_PATH).read::<AclPolicy>() {
-        Ok(policy) => policy.description == OPEN_POLICY,
-        Err(error) if error.not_found() => false,
-        failed => {
-            failed.context("Error reading the policy for requests without a token")?;
-            false
-        }
-    };
-    if is_open {
+    if has_open_policy(client)? {
         let deleted = client.delete(OPEN_POLICY_PATH).send();
         let deleted = deleted.context("Error deleting the policy for requests without a token");
         deleted.map_err(|error| {
@@ -205,6 +197,17 @@ fn finish(ctx: &mut Ctx, args: &SecureArgs, client: &Client) -> CommandResult {
     }
     ctx.println(SECURE);
     Ok(OK)
+}
+
+/// Whether requests without a token may still do everything, as during `operator secure`.
+pub(super) fn has_open_policy(client: &Client) -> Result<bool, CommandError> {
+    match client.get(OPEN_POLICY_PATH).read::<AclPolicy>() {
+        Ok(policy) => Ok(policy.description == OPEN_POLICY),
+        Err(error) if error.not_found() => Ok(false),
+        failed => failed
+            .context("Error reading the policy for requests without a token")
+            .map(|_| false),
+    }
 }
 
 #[cfg(test)]

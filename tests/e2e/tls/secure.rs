@@ -174,7 +174,7 @@ fn a_secure_cluster_without_acls_says_so_and_one_command_closes_it() {
     let mut first = Agent::new(Role::Server);
     first.start("secure = true");
     let user = User::plain(&first);
-    let warning = "this secure cluster has no ACLs";
+    let warning = "this secure cluster asks for no ACL token";
     eventually(warning, || first.log().contains(warning).then_some(()));
     let mut client = Agent::new(Role::Unset);
     client.start(&format!("join_token = \"{}\"", token(&user, &[])));
@@ -199,4 +199,22 @@ fn a_secure_cluster_without_acls_says_so_and_one_command_closes_it() {
             admin.run(&list).status.success().then_some(())
         });
     }
+}
+
+#[test]
+fn a_cluster_that_operator_secure_has_left_open_says_so() {
+    let mut agent = Agent::new(Role::Server);
+    agent.start("secure = true");
+    let warning = "this secure cluster asks for no ACL token";
+    let warned = |agent: &Agent, times| {
+        let seen = || (agent.log().matches(warning).count() == times).then_some(());
+        eventually(warning, seen);
+    };
+    warned(&agent, 1);
+    let said = agent.shell("echo n | tumen operator secure");
+    assert!(said.contains("The cluster stays open"), "{said}");
+    let error = agent.refused(&["acl", "enable"]);
+    assert!(error.contains("may still do everything"), "{error}");
+    agent.start("secure = true\nacl {\n enabled = true\n}");
+    warned(&agent, 2);
 }

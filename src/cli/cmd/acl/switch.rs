@@ -1,6 +1,7 @@
 //! `acl enable` and `acl disable`
 
 use crate::api_config::GeneralFlags;
+use crate::cmd::secure::has_open_policy;
 use crate::context::Ctx;
 use crate::error::{CommandError, CommandResult, ErrorContext, OK};
 use crate::http_client::Client;
@@ -25,7 +26,16 @@ pub struct DisableArgs {
 }
 
 pub fn enable(ctx: &mut Ctx, args: &EnableArgs) -> CommandResult {
-    enable_acls(&ctx.client(&args.general)?)?;
+    let client = ctx.client(&args.general)?;
+    enable_acls(&client)?;
+    // Without a token, that policy can be read whenever it exists.
+    let mut nobody = args.general.clone();
+    nobody.token = Some(String::new());
+    if has_open_policy(&ctx.client(&nobody)?)? {
+        let text = "Error: ACLs are enabled, but requests without a token may still do everything";
+        return Err(CommandError::new(text)
+            .hint("An unfinished `tumen operator secure` has left a policy for them. Finish it."));
+    }
     ctx.println("ACLs are enabled. If there is no token yet, run `tumen acl bootstrap` now");
     Ok(OK)
 }
