@@ -11,7 +11,7 @@ use super::rights::{Guarded, Needs};
 use super::serve::Request;
 use super::tls::PeerRole;
 use super::wire::Permitted;
-use tumen_model::acl::permit::{Permit, PermitScope};
+use tumen_model::acl::permit::{AgentRight, Permit, PermitScope};
 use tumen_model::failpoints::Failpoint;
 use tumen_model::{Caller, Level};
 
@@ -104,13 +104,20 @@ impl Permits {
             // It could issue any permit itself.
             _ if from.role == PeerRole::Server => Ok(()),
             _ if Failpoint::PermitNotNeeded.is_active() => Ok(()),
-            _ if from.level < Level::CLUSTER_ACL => {
+            (needs, ..) if from.level < Level::CLUSTER_ACL => {
                 tracing::warn!(
                     target: "rpc", peer = %from.peer,
                     "refused the request of a client that cannot prove its right: upgrade it"
                 );
-                // The only error after which it tries a migration again, and does not start empty.
-                Err(NodeError::NoPath)
+                Err(match needs {
+                    // The only error after which it tries again, and does not start without the data.
+                    Needs::Right(AgentRight::EphemeralDisk(_)) => NodeError::NoPath,
+                    _ => NodeError::Failed(
+                        "this agent is too old to prove the right to that at an upgraded client: \
+                         upgrade it, or send the request to a server"
+                            .to_owned(),
+                    ),
+                })
             }
             (Needs::Server | Needs::Right(_), ..) => Err(denied()),
         }

@@ -130,12 +130,15 @@ impl RemoteNode {
             .permits
             .obtain(&self.caller, self.addr, request.needs());
         let permit = permit.await?;
-        if let Some(caller) = request.caller_mut().filter(|_| permit.is_some()) {
-            *caller = Caller::Anonymous;
-        }
+        let hidden = request.caller_mut().filter(|_| permit.is_some());
+        let needs_permit = hidden.map(std::mem::take).is_some();
         let request = Permitted { request, permit };
         let raw = self.pool.open(self.addr, &request, OPEN_TIMEOUT).await;
         let mut raw = raw.map_err(call_error)?;
+        if needs_permit && raw.level < Level::CLUSTER_ACL {
+            let text = "that agent is too old to accept permits: upgrade it, or ask it directly";
+            return Err(NodeError::Failed(text.to_owned()));
+        }
         let first = match raw.recv.recv().await {
             Some(RawFrame::Data(bytes)) => bytes,
             Some(RawFrame::Failed(failure)) => return Err(stream_error(&failure)),
