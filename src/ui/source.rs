@@ -15,7 +15,9 @@ use parking_lot::Mutex;
 use tumen_dto::explain;
 use tumen_env::timeout;
 use tumen_model::scheduling::why::{Subject, Verdict, Why};
-use tumen_model::{Access, Allocation, Index, Members, Node, NodeStatus, Timestamp};
+use tumen_model::{
+    Access, Allocation, Capability, Index, Members, Node, NodeStatus, Purpose, Timestamp,
+};
 use tumen_rpc::{
     ApiError, NodeRequest, NodeResponse, Query, QueryResponse, Read, Reply, TypedRead, read,
 };
@@ -186,7 +188,20 @@ impl Source {
 
     /// The node of an allocation, if it is still registered.
     pub(super) async fn node_of(&self, alloc: &Allocation) -> Option<Arc<Node>> {
-        self.read(read::node(alloc.node_id)).await.ok()?.value
+        let read = read::node(alloc.node_id);
+        let found = match self.read(read.clone()).await {
+            // The page does not show it: it asks its client about the allocation.
+            Err(ApiError::Denied) => {
+                let purpose = Some(Purpose::UseIn(alloc.namespace.clone(), Capability::ReadJob));
+                let query = |read| Query {
+                    purpose,
+                    ..Query::stale(read)
+                };
+                read.send(&*self.ui.api, query).await
+            }
+            found => found,
+        };
+        found.ok()?.value
     }
 
     /// Waits until the data of the page has changed, or a query fails.

@@ -91,10 +91,11 @@ fn resolve(
 }
 
 fn node_named(client: &Client, name: &str) -> Result<Option<String>, CommandError> {
-    let nodes: Option<Vec<NodeListStub>> = client
-        .get("/v1/nodes")
-        .read()
-        .context("Error querying nodes")?;
+    let nodes: Option<Vec<NodeListStub>> = match client.get("/v1/nodes").read() {
+        // Who may not see nodes does not ask about one.
+        Err(error) if error.denied() => None,
+        nodes => nodes.context("Error querying nodes")?,
+    };
     let mut named = nodes.unwrap_or_default().into_iter();
     Ok(named.find(|n| n.name == name).map(|n| n.id))
 }

@@ -81,6 +81,11 @@ impl ApiError {
         matches!(self, Self::Status { code: 404, .. })
     }
 
+    /// Whether the token does not permit the request.
+    pub fn denied(&self) -> bool {
+        matches!(self, Self::Status { code: 403, .. })
+    }
+
     /// Whether no agent could be reached.
     pub fn unreachable(&self) -> bool {
         matches!(self, Self::Unreachable { .. })

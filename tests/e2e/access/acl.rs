@@ -359,6 +359,27 @@ fn a_task_reads_what_its_job_may_read() {
     assert_eq!(agent.output("reads"), "other");
 }
 
+#[test]
+fn a_token_without_a_node_rule_sees_why_and_the_log_of_its_allocation() {
+    let mut agent = Agent::with_acl("");
+    let job = "job \"talks\" {\n  group \"g\" {\n    task \"t\" {\n      driver = \"raw_exec\"\n      \
+               config {\n        command = \"/bin/sh\"\n        args = [\"-c\", \"echo $((6*7))begun; sleep 600\"]\n      \
+               }\n    }\n  }\n}\n";
+    agent.submit(job);
+    let alloc = agent.running("talks");
+    let rules = "namespace \"default\" {\n  policy = \"write\"\n}\n";
+    agent.use_token(&token(&agent, "team", rules));
+    let why = agent.run(&["why", &alloc[..8]]);
+    assert!(
+        String::from_utf8_lossy(&why.stdout).contains(&alloc[..8]),
+        "{why:?}"
+    );
+    eventually("the page shows the log", || {
+        let page = agent.get(&format!("/ui/allocations/{alloc}?task=t&log=stdout"));
+        page.contains("42begun").then_some(())
+    });
+}
+
 /// CVE-2022-3867.
 #[test]
 fn streams_end_with_their_token() {
