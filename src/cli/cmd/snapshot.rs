@@ -219,11 +219,16 @@ fn restore(ctx: &mut Ctx, args: &RestoreArgs) -> CommandResult {
 
 /// Names the root keys of the snapshot that no server has: they must come from a backup.
 fn report_missing_keys(ctx: &mut Ctx, client: &Client) {
-    // An older cluster has no root keys.
-    let keys: Vec<RootKeyMeta> = client
-        .get("/v1/operator/keyring/keys")
-        .read()
-        .unwrap_or_default();
+    let keys: Vec<RootKeyMeta> = match client.get("/v1/operator/keyring/keys").read() {
+        Err(error) if error.denied() => {
+            return ctx.err.println(warning(
+                "The tokens are now those of the snapshot, without this one. Use one of them to see \
+                 whether root keys are missing: `tumen operator root keyring list`.",
+            ));
+        }
+        // An older cluster has no root keys.
+        keys => keys.unwrap_or_default(),
+    };
     for key in keys.iter().filter(|key| key.missing) {
         let id = &key.key_id;
         ctx.err.println(warning(&format!(

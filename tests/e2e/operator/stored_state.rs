@@ -110,4 +110,12 @@ fn a_redacted_snapshot_gives_no_access() {
     let state = json(&agent, &["operator", "snapshot", "state", filter, "a.snap"]);
     assert_eq!(state["Jobs"][0]["ID"], "with-secret");
     assert_eq!(state["Nodes"], serde_json::json!([]));
+
+    let said = agent.shell("tumen operator snapshot restore b.snap 2>&1");
+    assert!(
+        said.contains("The tokens are now those of the snapshot"),
+        "{said}"
+    );
+    let error = agent.refused(&["job", "status"]);
+    assert!(error.contains("Permission denied"), "{error}");
 }
