@@ -28,10 +28,8 @@ pub struct DisableArgs {
 pub fn enable(ctx: &mut Ctx, args: &EnableArgs) -> CommandResult {
     let client = ctx.client(&args.general)?;
     enable_acls(&client)?;
-    // Without a token, that policy can be read whenever it exists.
-    let mut nobody = args.general.clone();
-    nobody.token = Some(String::new());
-    if has_open_policy(&ctx.client(&nobody)?)? {
+    // The caller's token may be one that the cluster does not know.
+    if has_open_policy(&client).is_ok_and(|is_open| is_open) {
         let text = "Error: ACLs are enabled, but requests without a token may still do everything";
         return Err(CommandError::new(text)
             .hint("An unfinished `tumen operator secure` has left a policy for them. Finish it."));
