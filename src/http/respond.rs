@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use axum::BoxError;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
+use futures_util::{Stream, StreamExt};
 use serde::Serialize;
 
 use tumen_rpc::api::Reply;
@@ -17,6 +19,13 @@ const INDEX: HeaderName = HeaderName::from_static("x-nomad-index");
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-nomad-knownleader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-nomad-lastcontact");
 const NEXT_TOKEN: HeaderName = HeaderName::from_static("x-nomad-nexttoken");
+
+/// A body that is sent as it is produced. The compression polls it again after its end.
+pub(crate) fn streamed<E: Into<BoxError>>(
+    chunks: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
+) -> Body {
+    Body::from_stream(chunks.fuse())
+}
 
 /// The values of the `X-Nomad-*` headers, which describe a read or write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::Arc;
 
-use axum::body::{Body, Bytes};
+use axum::body::Bytes;
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
@@ -52,7 +52,7 @@ pub(super) async fn snapshot(ctx: &Ctx, id: &str) -> Result<Response, HttpError>
         Ok(Some((writer.write(step).await?, writer)))
     });
     let chunks = chunks.take_until(ctx.token.clone().cancelled_owned());
-    let mut response = respond::content("application/x-tar", Body::from_stream(chunks));
+    let mut response = respond::content("application/x-tar", respond::streamed(chunks));
     response.extensions_mut().insert(StreamingResponse);
     Ok(response)
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
+use axum::body::Bytes;
 use axum::response::Response;
 use futures_util::stream;
 use serde::Serialize;
@@ -44,7 +44,7 @@ pub(super) async fn event(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> 
         ctx.app.env.clock.clone(),
         ctx.token.clone(),
     );
-    let body = Body::from_stream(stream::unfold(
+    let body = respond::streamed(stream::unfold(
         (filter, lines),
         move |(mut filter, mut lines)| {
             let (api, clock, token) = (api.clone(), clock.clone(), token.clone());

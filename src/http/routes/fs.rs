@@ -359,7 +359,7 @@ fn frames_body(
         }
     };
     let stopped: BoxFuture<'static, ()> = Box::pin(stopped);
-    Body::from_stream(stream::unfold(
+    respond::streamed(stream::unfold(
         (frames, stopped),
         move |(mut frames, mut stopped)| {
             let clock = clock.clone();

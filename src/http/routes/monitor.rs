@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
+use axum::body::Bytes;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
 
@@ -46,7 +46,7 @@ pub(super) fn stream_log(ctx: &Ctx, frames: LogFrames, plain: bool) -> Response 
     } else {
         "application/json"
     };
-    let mut response = respond::content(kind, Body::from_stream(chunks));
+    let mut response = respond::content(kind, respond::streamed(chunks));
     response.extensions_mut().insert(StreamingResponse);
     response
 }

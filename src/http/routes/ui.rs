@@ -133,7 +133,7 @@ fn with_cookie(mut response: Response, cookie: &str) -> Result<Response, HttpErr
 fn update_stream(ctx: &Ctx, kind: &'static str, chunks: BoxStream<'static, Bytes>) -> Response {
     let stopped = ctx.token.clone().cancelled_owned();
     let body = chunks.map(Ok::<_, Infallible>).take_until(stopped);
-    let mut response = respond::content(kind, Body::from_stream(body));
+    let mut response = respond::content(kind, respond::streamed(body));
     response
         .headers_mut()
         .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));

@@ -2,6 +2,7 @@
 
 mod artifacts;
 mod cores;
+mod files;
 mod launches;
 mod secrets;
 mod sticky_disk;
