@@ -1,16 +1,16 @@
 //! Recognises archives and reads their entries.
 
 use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use bzip2::read::MultiBzDecoder;
 use flate2::read::MultiGzDecoder;
 use lzma_rust2::XzReader;
-use ruzstd::decoding::StreamingDecoder;
 use zip::ZipArchive;
 
 use super::unpack::Unpacker;
+use super::zstd::MultiZstdDecoder;
 use crate::task::artifact::request::Failure;
 use tumen_model::job::artifact::ArchiveChoice;
 
@@ -81,25 +81,25 @@ pub(super) fn unpack(archive: &Archive, file: &Path, to: &mut Unpacker) -> Resul
     let reader = BufReader::new(File::open(file).map_err(failed)?);
     match archive {
         Archive::Tar(compression) => {
-            let reader = decompress(*compression, reader).map_err(failed)?;
+            let reader = decompress(*compression, reader);
             unpack_tar(reader, to)
         }
         Archive::Zip => unpack_zip(reader, to),
         Archive::Single(compression, name) => {
-            let mut reader = decompress(*compression, reader).map_err(failed)?;
+            let mut reader = decompress(*compression, reader);
             Ok(to.file(Path::new(name), 0o644, &mut reader)?)
         }
     }
 }
 
-fn decompress(compression: Compression, from: impl Read + 'static) -> io::Result<Box<dyn Read>> {
-    Ok(match compression {
+fn decompress(compression: Compression, from: impl BufRead + 'static) -> Box<dyn Read> {
+    match compression {
         Compression::None => Box::new(from),
         Gzip => Box::new(MultiGzDecoder::new(from)),
         Bzip2 => Box::new(MultiBzDecoder::new(from)),
         Xz => Box::new(XzReader::new(from, true)),
-        Zstd => Box::new(StreamingDecoder::new(from).map_err(io::Error::other)?),
-    })
+        Zstd => Box::new(MultiZstdDecoder::new(from)),
+    }
 }
 
 fn unpack_tar(from: impl Read, to: &mut Unpacker) -> Result<(), Failure> {

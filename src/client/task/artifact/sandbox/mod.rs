@@ -12,5 +12,6 @@ mod http;
 mod isolation;
 mod process;
 mod unpack;
+mod zstd;
 
 pub use process::{FETCH_ARTIFACT, fetch_artifact_main};
