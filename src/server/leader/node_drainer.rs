@@ -3,7 +3,8 @@
 //! Of each service group, as many allocations migrate at a time as its `migrate` block allows. Each
 //! runs until its replacement is healthy on another node; the scheduler takes care of that. Batch
 //! allocations may finish. At the drain's deadline everything that is left is stopped. Allocations
-//! of system jobs stop after all others, unless the drain ignores them.
+//! of system jobs stop after all others, unless the drain ignores them. Before the deadline, a drain
+//! is complete only when the client has reported that all tasks have ended.
 //!
 //! [`next_step`] decides without I/O what one node needs; the task commits it.
 
@@ -83,11 +84,17 @@ async fn reconcile(ctx: &Ctx) -> (bool, Option<Timestamp>) {
 
 fn next_step(view: &dyn ClusterView, node: &Node, drain: &Drain, now: Timestamp) -> DrainStep {
     let mut left = view.allocs_of_node(node.id);
+    let is_ending = |a: &Arc<Allocation>| a.is_server_terminal() && !a.is_client_terminal();
+    let waits = left.iter().any(is_ending) && !node.status.is_unavailable() && !drain.is_due(now);
+    let until_deadline = DrainStep::Wait(Some(drain.deadline).filter(|at| at.is_set()));
     left.retain(|a| !a.is_terminal());
     let (system, mut left): (Vec<_>, Vec<_>) = left
         .into_iter()
         .partition(|a| a.job.spec.kind == JobType::System);
     let ignored = drain.spec.ignore_system_jobs || system.is_empty();
+    if left.is_empty() && waits {
+        return until_deadline;
+    }
     if left.is_empty() && ignored {
         return DrainStep::Complete;
     }
@@ -100,7 +107,7 @@ fn next_step(view: &dyn ClusterView, node: &Node, drain: &Drain, now: Timestamp)
     left.retain(|a| a.transition.migrate != Some(true));
     let migrating = next_migrations(view, &left);
     if migrating.is_empty() {
-        DrainStep::Wait(Some(drain.deadline).filter(|at| at.is_set()))
+        until_deadline
     } else {
         DrainStep::Migrate(migrating)
     }

@@ -196,3 +196,32 @@ async fn allocations_that_move_their_data_migrate_one_by_one() {
     assert!(running.iter().all(|a| a.node_id == node(2).id));
     cluster.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_waits_for_tasks_that_are_still_ending() {
+    let mut cluster = Cluster::boot().await;
+    run_healthy_job(&mut cluster, 1).await;
+    let alloc = cluster.running(1).await.remove(0);
+    // From now on, the test reports for the client.
+    cluster.stop_clients().await;
+    let an_hour = DrainLimit::After(Duration::from_secs(3600));
+    cluster.op(drain(1, an_hour)).await.unwrap();
+    cluster.register(&job("web", 0)).await.unwrap();
+    let stopped = |view: &Snapshot| view.alloc(alloc.id).filter(|a| a.is_server_terminal());
+    cluster.until("stopped", stopped).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let view = cluster.raft.store().snapshot();
+    assert!(view.node(node(1).id).unwrap().drain.is_some());
+
+    let from = NodeCredentials {
+        node: node(1).id,
+        secret: node(1).secret,
+    };
+    let ended = vec![update(&alloc, AllocClientStatus::Complete)];
+    cluster
+        .op(Op::UpdateAllocs(from, ended.into()))
+        .await
+        .unwrap();
+    assert_eq!(until_drained(&cluster).await.status, NodeStatus::Ready);
+    cluster.stop().await;
+}
