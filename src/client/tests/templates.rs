@@ -322,3 +322,35 @@ async fn a_change_of_a_file_that_a_template_reads_is_noticed() {
         assert_eq!(node.printed(&web).await, text);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_task_waits_for_the_item_of_a_secret() {
+    let node = TestNode::new(31);
+    let (_client, _token) = node.start_client().await;
+    node.servers
+        .set_variable("app/db", &[("pasword", "s3cret")]);
+    let mut web = alloc(
+        1,
+        "service",
+        json!({"stdout_string": "${secret.db.password}"}),
+    );
+    let draft: JobDraft = serde_json::from_value(json!({
+        "ID": "web", "TaskGroups": [{"Name": "g", "Tasks": [{
+            "Name": "t", "Driver": "mock_driver",
+            "Secrets": [{"Name": "db", "Provider": "nomad", "Path": "app/db"}],
+        }]}],
+    }))
+    .unwrap();
+    let canonical = draft.canonicalize(&CanonicalDefaults::default());
+    let task = &mut Arc::make_mut(&mut web.job).spec.groups[0].tasks[0];
+    task.secrets = canonical.spec.groups[0].tasks[0].secrets.clone();
+    node.servers.place(web.clone());
+    let names_item = |event: &TaskEvent| event.message.starts_with("Missing: item \"password\"");
+    node.until_event(&web, "the item is named", names_item)
+        .await;
+
+    node.servers
+        .set_variable("app/db", &[("password", "s3cret")]);
+    node.until(web.id, AllocClientStatus::Running).await;
+    assert_eq!(node.printed(&web).await, "s3cret");
+}

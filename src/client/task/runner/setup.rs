@@ -119,7 +119,7 @@ impl TaskSetup {
             namespace: &self.alloc.namespace.to_string(),
             env: &env,
         };
-        Ok(source.read(&self.task.secrets, Some(events)).await)
+        Ok(source.read(&self.task, Some(events)).await)
     }
 
     /// Gives the directory for secrets its size, if the task asks for one.

@@ -159,7 +159,7 @@ impl Run {
             env: &host,
         };
         // The start of the task waits for them, too, and names those that are missing.
-        let secrets = source.read(&renderer.task.secrets, None).await;
+        let secrets = source.read(&renderer.task, None).await;
         env.add_secrets(&secrets);
         host.add_secrets(&secrets);
         Some(FileContext {

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, pending, select_all};
+use serde_json::{Value, json};
 
 use super::source::{TaskReads, WatchedValue, nomad_name};
 use super::{SILENCE_MAX, report};
 use tumen_drivers::EventSink;
 use tumen_drivers::task_env::TaskEnv;
 use tumen_env::{Clock, timeout};
+use tumen_model::Task;
 use tumen_model::job::secret::{Provider, Secret, without_folder};
 use tumen_template::{Data, Dependency};
 
@@ -34,13 +36,11 @@ struct Wanted<'a> {
 }
 
 impl SecretSource<'_> {
-    /// Reads the current values. Waits for variables that do not exist, which `events` then name.
-    pub(crate) async fn read(
-        &self,
-        secrets: &[Secret],
-        events: Option<&EventSink>,
-    ) -> SecretValues {
-        let mut wanted: Vec<Wanted<'_>> = secrets.iter().map(|s| self.watch(s)).collect();
+    /// Reads the current values. Waits for variables that do not exist, and for items that the task
+    /// refers to, which `events` then name.
+    pub(crate) async fn read(&self, task: &Task, events: Option<&EventSink>) -> SecretValues {
+        let mut wanted: Vec<Wanted<'_>> = task.secrets.iter().map(|s| self.watch(s)).collect();
+        let references = references(task);
         let (mut reported, mut silent) = (BTreeSet::new(), false);
         loop {
             let mut values = SecretValues::new();
@@ -48,7 +48,11 @@ impl SecretSource<'_> {
             let mut missing = BTreeSet::new();
             for wanted in &mut wanted {
                 match wanted.items() {
-                    Ok(items) => values.extend(items),
+                    Ok(items) => {
+                        let lacking = wanted.lacking(&references, &items);
+                        missing.extend(lacking.map(|name| (name, true)));
+                        values.extend(items);
+                    }
                     Err(unknown) => missing.extend([unknown]),
                 }
             }
@@ -98,7 +102,46 @@ impl SecretSource<'_> {
     }
 }
 
+/// The names in `${…}` in all places of a task where secrets are replaced.
+fn references(task: &Task) -> BTreeSet<String> {
+    fn collect(value: &Value, found: &mut BTreeSet<String>) {
+        match value {
+            Value::String(text) => {
+                let names = text.split("${").skip(1).filter_map(|s| s.split_once('}'));
+                found.extend(names.map(|(name, _)| name.to_owned()));
+            }
+            Value::Array(items) => items.iter().for_each(|item| collect(item, found)),
+            Value::Object(fields) => fields.values().for_each(|field| collect(field, found)),
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        }
+    }
+    let mut found = BTreeSet::new();
+    if !task.secrets.is_empty() {
+        let paths = task.templates.iter().map(|t| [&t.source, &t.destination]);
+        let paths: Vec<_> = paths.collect();
+        let places = json!([task.env, task.config, task.user, task.artifacts, paths]);
+        collect(&places, &mut found);
+    }
+    found
+}
+
 impl Wanted<'_> {
+    /// The items of this secret that are referred to and do not exist, as events name them.
+    fn lacking(
+        &self,
+        references: &BTreeSet<String>,
+        items: &SecretValues,
+    ) -> impl Iterator<Item = String> {
+        let prefix = format!("secret.{}.", self.secret.name);
+        let place = self.places.first().map(|(key, _)| nomad_name(key));
+        let place = place.unwrap_or_default();
+        let lacking = references.iter().filter(|name| !items.contains_key(*name));
+        lacking.filter_map(move |name| {
+            let item = name.strip_prefix(&prefix)?;
+            Some(format!("item {item:?} of {place}"))
+        })
+    }
+
     fn changes(&mut self) -> impl Iterator<Item = BoxFuture<'_, ()>> {
         let places = self.places.iter_mut();
         places.map(|(_, watched)| {
