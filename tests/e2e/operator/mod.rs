@@ -6,5 +6,6 @@ mod events;
 mod inspection;
 mod jobs;
 mod lists;
+mod locks;
 mod operations;
 mod stored_state;

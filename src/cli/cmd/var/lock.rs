@@ -4,9 +4,11 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use tokio::process::{Child, Command};
+use rustix::process::Signal;
+use tokio::process::Command;
+use tokio::time::{Instant, timeout_at};
 
-use super::{api_path, spec};
+use super::{api_path, descendants, spec};
 use crate::api_config::GeneralFlags;
 use crate::context::Ctx;
 use crate::error::{CommandError, CommandResult, ErrorContext};
@@ -19,8 +21,10 @@ use tumen_testnet::signals::Signals;
 
 /// How often to ask whether the lock is free.
 const ACQUIRE_INTERVAL: Duration = Duration::from_secs(1);
-/// How many lock times pass until a lock that could not be renewed counts as lost.
 const RENEWALS_PER_TTL: u32 = 3;
+/// After a renewal has failed.
+const RETRIES_PER_TTL: u32 = 8;
+const REAP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Run a command while holding the lock on a variable
 ///
@@ -139,38 +143,74 @@ async fn run(
         CommandError::new(format!("Error running `{}`: {error}", command.join(" ")))
     };
     let mut signals = Signals::install().map_err(failed)?;
+    descendants::adopt_orphans().map_err(failed)?;
     let mut child = match shell {
         Some(shell) => Command::new(shell).arg("-c").arg(command.join(" ")).spawn(),
         None => Command::new(&command[0]).args(&command[1..]).spawn(),
     }
     .map_err(failed)?;
-    let ttl = held.lock.as_ref().map_or(LOCK_TTL, |lock| lock.ttl.0);
-    let mut failures = 0;
-    loop {
-        tokio::select! {
-            biased;
-            ended = child.wait() => return ended.map_err(failed),
-            () = signals.next() => terminate(&child),
-            () = tokio::time::sleep(ttl / RENEWALS_PER_TTL) => {
-                let error = match renew(client, held).await {
-                    Ok(true) => {
-                        failures = 0;
-                        continue;
-                    }
-                    Ok(false) => "somebody else may hold it now".to_owned(),
-                    Err(_) if failures < max_retry => {
-                        failures += 1;
-                        continue;
-                    }
-                    Err(error) => error.to_string(),
-                };
-                terminate(&child);
-                child.wait().await.map_err(failed)?;
-                return Err(CommandError::new(format!(
-                    "The lock on \"{}\" was lost, so the command was terminated: {error}",
-                    held.path
-                )));
+    let work = async {
+        let mut was_stopped = false;
+        let status = loop {
+            tokio::select! {
+                biased;
+                () = signals.next() => {
+                    was_stopped = true;
+                    descendants::signal(Signal::TERM);
+                }
+                status = child.wait() => break status,
+                () = tokio::time::sleep(REAP_INTERVAL) => descendants::reap_orphans(child.id()),
             }
+        };
+        if was_stopped {
+            descendants::ended(None).await;
+        }
+        status
+    };
+    let (reason, kill_at) = tokio::select! {
+        biased;
+        status = work => return status.map_err(failed),
+        lost = keep(client, held, max_retry) => lost,
+    };
+    descendants::signal(Signal::TERM);
+    if timeout_at(kill_at, descendants::ended(None)).await.is_err() {
+        descendants::ended(Some(Signal::KILL)).await;
+    }
+    Err(CommandError::new(format!(
+        "The lock on \"{}\" was lost, so the command was terminated: {reason}",
+        held.path
+    )))
+}
+
+/// Renews the lock until it is lost. Returns why, and when the command must have ended: nobody else
+/// gets the lock until its ttl and its delay have passed since the last renewal.
+async fn keep(client: &Client, held: &Variable, max_retry: u32) -> (String, Instant) {
+    let times = held.lock.as_ref().map(|l| (l.ttl.0, l.lock_delay.0));
+    let (ttl, delay) = times.unwrap_or((LOCK_TTL, LOCK_DELAY));
+    let (give_up, kill) = (ttl.min((ttl + delay) * 3 / 4), (ttl + delay) * 9 / 10);
+    let mut renewed = Instant::now();
+    loop {
+        let attempts = async {
+            tokio::time::sleep(ttl / RENEWALS_PER_TTL).await;
+            let mut failures = 0;
+            loop {
+                let sent = Instant::now();
+                match renew(client, held).await {
+                    Ok(true) => return Ok(sent),
+                    Ok(false) => return Err("somebody else may hold it now".to_owned()),
+                    Err(error) if failures == max_retry => return Err(error.to_string()),
+                    Err(_) => failures += 1,
+                }
+                tokio::time::sleep(ttl / RETRIES_PER_TTL).await;
+            }
+        };
+        let late = |_| Err("it could not be renewed in time".to_owned());
+        match timeout_at(renewed + give_up, attempts)
+            .await
+            .unwrap_or_else(late)
+        {
+            Ok(sent) => renewed = sent,
+            Err(reason) => return (reason, renewed + kill),
         }
     }
 }
@@ -185,12 +225,4 @@ async fn renew(client: &Client, held: &Variable) -> Result<bool, ApiError> {
         return Ok(false);
     }
     response.checked().await.map(|_| true)
-}
-
-fn terminate(child: &Child) {
-    let pid = child.id().and_then(|id| i32::try_from(id).ok());
-    if let Some(pid) = pid.and_then(rustix::process::Pid::from_raw) {
-        // It may have ended already.
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap_or_default();
-    }
 }

@@ -1,5 +1,6 @@
 //! `var …`
 
+mod descendants;
 mod init;
 mod lock;
 mod output;
