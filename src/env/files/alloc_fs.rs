@@ -86,7 +86,7 @@ pub enum TreeEntryKind {
 /// Those in allocations come from [`AllocDir`](super::alloc_dir::AllocDir).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RootedPath {
-    pub(crate) root: PathBuf,
+    pub root: PathBuf,
     /// Relative to `root`; empty for the root itself.
     pub path: PathBuf,
     /// Whether to refuse links in `path`. It was resolved and checked, and a task that has put a link
