@@ -16,6 +16,7 @@ use super::{
 use tumen_env::{Conn, Env, timeout};
 use tumen_model::Level;
 use tumen_model::level::{UnitSince, VariantSince};
+use tumen_model::text::secrets::constant_time_eq;
 
 const MAGIC: [u8; 4] = *b"TMN1";
 
@@ -29,18 +30,6 @@ pub struct ClusterToken(pub Vec<u8>);
 impl std::fmt::Debug for ClusterToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "ClusterToken({} bytes)", self.0.len())
-    }
-}
-
-impl ClusterToken {
-    /// Compares in constant time.
-    fn matches(&self, other: &Self) -> bool {
-        let differ = self
-            .0
-            .iter()
-            .zip(&other.0)
-            .fold(0, |all, (a, b)| all | (a ^ b));
-        self.0.len() == other.0.len() && differ == 0
     }
 }
 
@@ -59,7 +48,8 @@ impl Tokens {
 
     fn accepts(&self, token: &ClusterToken) -> bool {
         let tokens = self.0.borrow();
-        tokens.is_empty() && token.0.is_empty() || tokens.iter().any(|t| t.matches(token))
+        let matches = |known: &ClusterToken| constant_time_eq(&known.0, &token.0);
+        tokens.is_empty() && token.0.is_empty() || tokens.iter().any(matches)
     }
 }
 

@@ -1,4 +1,5 @@
-//! What must not be shown or passed on: the names of secret settings, and the secret parts of URLs.
+//! What must not be shown or passed on: the names of secret settings, the secret parts of URLs, and
+//! where two secrets differ.
 
 use crate::acl::sign_in::REDACTED;
 
@@ -20,6 +21,12 @@ pub fn is_secret_flag(word: &str) -> bool {
 /// Whether an environment variable has a secret of this program.
 pub fn is_secret_variable(name: &str) -> bool {
     PREFIXES.iter().any(|start| name.starts_with(start)) && has_secret_ending(name)
+}
+
+/// Compares in a time that does not depend on the content.
+pub fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
+    let differences = a.iter().zip(b).fold(0, |all, (a, b)| all | (a ^ b));
+    a.len() == b.len() && differences == 0
 }
 
 /// A URL, which may be invalid or have no scheme, without its user, password and query.

@@ -7,6 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
 use sha1::Sha1;
 
+use tumen_model::text::secrets::constant_time_eq;
+
 /// The letters that stand for six bits each.
 const LETTERS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 /// How often the hash of Apache's MD5 is hashed again.
@@ -61,16 +63,12 @@ impl Hash {
     pub fn is_of(&self, password: &str) -> bool {
         match self {
             Self::Bcrypt(hash) => bcrypt::verify(password, hash).unwrap_or(false),
-            Self::Apr1(salt, hash) => same(apr1(password, salt).as_bytes(), hash.as_bytes()),
-            Self::Sha1(hash) => same(&Sha1::digest(password), hash),
+            Self::Apr1(salt, hash) => {
+                constant_time_eq(apr1(password, salt).as_bytes(), hash.as_bytes())
+            }
+            Self::Sha1(hash) => constant_time_eq(&Sha1::digest(password), hash),
         }
     }
-}
-
-/// Compares in a time that does not depend on the content.
-fn same(a: &[u8], b: &[u8]) -> bool {
-    let differences = a.iter().zip(b).fold(0, |all, (a, b)| all | (a ^ b));
-    a.len() == b.len() && differences == 0
 }
 
 /// The hash that Apache calls MD5.

@@ -7,6 +7,7 @@ use crate::access::Rights;
 use crate::{Ctx, secrets};
 use tumen_model::acl::permit::{AgentRight, Permit, PermitScope};
 use tumen_model::cluster::root_key::RootKey;
+use tumen_model::text::secrets::constant_time_eq;
 use tumen_model::{Access, AllocId, Caller, Capability, ClusterView, Level, Timestamp};
 use tumen_rpc::api::ApiError;
 use tumen_state::Snapshot;
@@ -52,12 +53,8 @@ pub(super) async fn verify(
     }
     let key = secrets::key(ctx, permit.key).await;
     let expected = code(&key.ok_or(ApiError::Denied)?, scope, permit.expires);
-    // In constant time.
-    let pairs = expected.iter().zip(permit.code);
-    match pairs.fold(0, |differ, (a, b)| differ | (a ^ b)) {
-        0 => Ok(()),
-        _ => Err(ApiError::Denied),
-    }
+    let is_valid = constant_time_eq(&expected, &permit.code);
+    is_valid.then_some(()).ok_or(ApiError::Denied)
 }
 
 fn code(key: &RootKey, scope: &PermitScope, expires: Timestamp) -> [u8; 32] {
