@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use super::labels::Options;
 use super::middleware::Middleware;
+use super::options::Options;
 use super::path::spelling;
 use super::rule::Rule;
 use super::{Backend, Protocol, Requests, Route, Routes, Service};

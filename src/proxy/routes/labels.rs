@@ -4,71 +4,7 @@
 
 use std::collections::BTreeMap;
 
-/// The options of one object, with their names in small letters.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Options(BTreeMap<String, String>);
-
-impl Options {
-    pub(super) fn set(&mut self, name: String, value: String) {
-        self.0.insert(name, value);
-    }
-
-    /// Removes an option.
-    pub(super) fn take(&mut self, name: &str) -> Option<String> {
-        self.0.remove(name)
-    }
-
-    /// Removes an option with several values.
-    pub(super) fn take_list(&mut self, name: &str) -> Vec<String> {
-        let text = self.take(name).unwrap_or_default();
-        let values = text.split(',').map(|value| value.trim().to_string());
-        values.filter(|value| !value.is_empty()).collect()
-    }
-
-    /// Removes an option that is `true` or `false`.
-    pub(super) fn take_bool(&mut self, name: &str) -> Result<Option<bool>, String> {
-        let parsed = self.take(name).map(|text| match text.trim() {
-            "true" | "1" => Ok(true),
-            "false" | "0" => Ok(false),
-            other => Err(format!("{name}={other} is neither true nor false")),
-        });
-        parsed.transpose()
-    }
-
-    /// Removes an option that is a number.
-    pub(super) fn take_number<T: std::str::FromStr>(
-        &mut self,
-        name: &str,
-    ) -> Result<Option<T>, String> {
-        let parse = |text: String| {
-            let number = text.trim().parse();
-            number.map_err(|_| format!("{name}={text} is no valid number"))
-        };
-        self.take(name).map(parse).transpose()
-    }
-
-    /// Removes the options that begin with `prefix`, and returns them without it.
-    pub(super) fn take_all(&mut self, prefix: &str) -> Vec<(String, String)> {
-        let mut taken = Vec::new();
-        self.0
-            .retain(|name, value| match name.strip_prefix(prefix) {
-                Some(rest) => {
-                    taken.push((rest.to_string(), value.clone()));
-                    false
-                }
-                None => true,
-            });
-        taken
-    }
-
-    /// An error if there are options left, which nobody has understood.
-    pub(super) fn finish(self) -> Result<(), String> {
-        match self.0.keys().next() {
-            None => Ok(()),
-            Some(left) => Err(format!("the option {left} is not supported")),
-        }
-    }
-}
+use super::options::Options;
 
 /// The objects for one protocol, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -147,7 +83,7 @@ impl Labels {
             return false;
         };
         let options = objects.entry(name.to_string()).or_default();
-        options.0.insert(option.to_string(), value.to_string());
+        options.set(option.to_string(), value.to_string());
         true
     }
 }

@@ -8,7 +8,7 @@ use hyper::StatusCode;
 use hyper::header::{HeaderName, HeaderValue};
 use regex::Regex;
 
-use super::labels::Options;
+use super::options::Options;
 pub use super::password::Hash;
 use super::path::{NormalPath, spelling};
 use super::rule::compile as regex;

@@ -3,10 +3,13 @@
 //! Pure. A service whose tags are not understood has no route, and the reason is listed: without one
 //! of its middlewares, a route might admit requests that it should refuse.
 
+mod backend;
 pub mod certificate;
+mod certified;
 mod fabio;
 mod labels;
 pub mod middleware;
+mod options;
 mod password;
 pub mod path;
 mod refused;
@@ -18,16 +21,15 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sha2::{Digest, Sha256};
-
-use crate::balance::Targets;
-use crate::instances::works;
 use tumen_model::ingress_hosts::{self, HostOwners};
-use tumen_model::text::address::join_host_port;
 use tumen_model::{Namespace, ServiceRegistration};
 
-use labels::{Labels, Objects, Options};
+use backend::Transports;
+pub use backend::{Backend, Protocol, Target};
+use labels::{Labels, Objects};
 use middleware::Middleware;
+pub use options::OptionError;
+use options::Options;
 use refused::{Refused, has_guard};
 use rule::{Request, Rule};
 use tcp::TcpRoute;
@@ -64,40 +66,6 @@ pub struct Route {
     pub domains: Vec<String>,
     pub middlewares: Vec<Middleware>,
     pub backend: Arc<Backend>,
-}
-
-/// The instances of a service that work.
-#[derive(Debug)]
-pub struct Backend {
-    pub namespace: Namespace,
-    pub service: String,
-    pub targets: Targets,
-    pub protocol: Protocol,
-    /// Whether instances get the host that the client asked for.
-    pub passes_host: bool,
-    /// The cookie that keeps a client at its instance.
-    pub cookie: Option<String>,
-}
-
-/// One instance.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
-    /// Host and port.
-    pub address: String,
-    /// Stands for the instance in cookies.
-    pub id: String,
-}
-
-/// What instances speak.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Protocol {
-    Http1,
-    /// HTTP/2 without TLS, for gRPC.
-    H2c,
-    /// HTTP/1 with TLS.
-    Https,
-    /// The same with any certificate.
-    UnverifiedHttps,
 }
 
 /// Why a tag has no effect.
@@ -255,42 +223,6 @@ impl Routes {
             }));
         }
         problems
-    }
-
-    /// The hosts that need a certificate which everybody accepts: those with a route only for requests
-    /// with TLS, after the wildcards of these routes. No authority signs for names that only this
-    /// machine knows.
-    pub fn certified_hosts(&self) -> BTreeSet<&str> {
-        let secure = self
-            .list
-            .iter()
-            .filter(|route| route.secure && !route.plain);
-        let http = secure.map(|route| (&route.rule, &route.domains, &*route.backend));
-        let tcp = self
-            .terminating()
-            .map(|route| (&route.rule, &route.domains, &route.backend));
-        let hosts = http.chain(tcp).flat_map(|(rule, domains, backend)| {
-            let wildcards = domains.iter().filter(|name| name.starts_with("*."));
-            self.permitted(backend, wildcards.map(String::as_str).chain(rule.hosts()))
-        });
-        let is_public = |host: &&str| {
-            let is_ip = host.parse::<std::net::IpAddr>().is_ok();
-            host.contains('.') && !host.ends_with(".localhost") && !is_ip
-        };
-        hosts.filter(is_public).collect()
-    }
-
-    /// The hosts that routes with TLS name.
-    pub fn secure_hosts(&self) -> BTreeSet<&str> {
-        let secure = self.list.iter().filter(|route| route.secure);
-        let http = secure.map(|route| (&route.rule, &*route.backend));
-        let tcp = self
-            .terminating()
-            .map(|route| (&route.rule, &route.backend));
-        let hosts = http.chain(tcp);
-        hosts
-            .flat_map(|(rule, backend)| self.permitted(backend, rule.hosts()))
-            .collect()
     }
 }
 
@@ -484,42 +416,8 @@ impl<'a> Service<'a> {
         self.backend_with(options.clone())
     }
 
-    fn backend_with(&self, mut options: Options) -> Result<Backend, String> {
-        let prefix = "loadbalancer.";
-        let mut take = |name: &str| options.take(&format!("{prefix}{name}"));
-        let scheme = take("server.scheme");
-        let cookie_name = take("sticky.cookie.name");
-        // Cookies are always sent with these options; the health of instances is known.
-        let port = options.take_number::<u16>(&format!("{prefix}server.port"))?;
-        let passes_host = options.take_bool(&format!("{prefix}passhostheader"))?;
-        let sticky = options.take_bool(&format!("{prefix}sticky.cookie"))?;
-        let sticky = sticky.or(options.take_bool(&format!("{prefix}sticky"))?);
-        let more = options.take_all(&format!("{prefix}sticky.cookie."));
-        options.take_all(&format!("{prefix}healthcheck."));
-        options.take_all(&format!("{prefix}responseforwarding."));
-        options.finish()?;
-        let protocol = match scheme.as_deref() {
-            None | Some("http") => Protocol::Http1,
-            Some("h2c") => Protocol::H2c,
-            Some("https") => Protocol::Https,
-            Some(other) => return Err(format!("the scheme {other} is not supported")),
-        };
-        let is_sticky = sticky.unwrap_or(cookie_name.is_some() || !more.is_empty());
-        let working = self.instances.iter();
-        let working = working.filter(|instance| works(instance));
-        let target = |instance: &&ServiceRegistration| Target {
-            address: join_host_port(&instance.address, port.unwrap_or(instance.port)),
-            id: short_hash(&instance.id),
-        };
-        Ok(Backend {
-            namespace: self.namespace().clone(),
-            service: self.name().to_string(),
-            targets: working.map(target).collect(),
-            protocol,
-            passes_host: passes_host.unwrap_or(true),
-            cookie: is_sticky
-                .then(|| cookie_name.unwrap_or_else(|| format!("_{}", short_hash(self.name())))),
-        })
+    fn backend_with(&self, options: Options) -> Result<Backend, String> {
+        Backend::new(&self.instances, options, &Transports::new()).map_err(|e| e.to_string())
     }
 }
 
@@ -542,12 +440,6 @@ fn take_tls(options: &mut Options) -> Result<Option<Vec<String>>, String> {
     Ok(enabled
         .unwrap_or(!all.is_empty())
         .then(|| domains.collect()))
-}
-
-/// The first digits of a hash.
-fn short_hash(text: &str) -> String {
-    let hash = Sha256::digest(text);
-    hash[..8].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// A name in the tags of services, without the provider that Traefik appends.

@@ -3,7 +3,7 @@
 //!
 //! Pure.
 
-use super::labels::Options;
+use super::options::Options;
 use super::rule::{Request, Rule};
 use super::tcp::entry_point;
 use super::{Backend, Requests, Service};

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use hyper::HeaderMap;
 
-use super::labels::Options;
 use super::middleware::Middleware;
+use super::options::Options;
 use super::path::NormalPath;
 use super::rule::{Request, Rule};
 use super::{Backend, MIDDLEWARES_MAX, PLAIN, Routes, SECURE, Service, add_middlewares, take_tls};
