@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::FaultContext;
 use super::stream::FaultStream;
+use crate::net::watch::{Modelled, Watch};
 use crate::{Conn, Datagram, Listener, Net, timeout_at};
 
 /// The maximum number of delayed datagrams; further ones are lost.
@@ -25,6 +26,15 @@ pub(super) struct FaultNet {
 impl FaultNet {
     pub(super) fn new(inner: Arc<dyn Net>, context: FaultContext) -> Self {
         Self { inner, context }
+    }
+
+    /// Returns what the handshake leaves of `limit`.
+    async fn handshake_within(&self, addr: SocketAddr, limit: Duration) -> io::Result<Duration> {
+        let clock = &*self.context.clock;
+        let deadline = clock.now() + limit;
+        let arrived = timeout_at(clock, deadline, self.handshake(addr)).await;
+        arrived.map_err(|_| io::ErrorKind::TimedOut)?;
+        Ok(deadline.saturating_duration_since(clock.now()))
     }
 
     /// Waits for the duration of a TCP handshake with `addr`.
@@ -56,14 +66,30 @@ impl Net for FaultNet {
 
     fn connect(&self, addr: SocketAddr, limit: Duration) -> BoxFuture<'_, io::Result<Conn>> {
         async move {
-            let clock = &*self.context.clock;
-            let deadline = clock.now() + limit;
-            let arrived = timeout_at(clock, deadline, self.handshake(addr)).await;
-            arrived.map_err(|_| io::ErrorKind::TimedOut)?;
-            let left = deadline.saturating_duration_since(clock.now());
+            let left = self.handshake_within(addr, limit).await?;
             let inner = self.inner.connect(addr, left).await?;
             let stream = FaultStream::new(inner, addr.ip(), self.context.clone());
             Ok(Box::new(stream) as Conn)
+        }
+        .boxed()
+    }
+
+    fn connect_watched(
+        &self,
+        addr: SocketAddr,
+        limit: Duration,
+        watch: Watch,
+    ) -> BoxFuture<'_, io::Result<Conn>> {
+        async move {
+            let left = self.handshake_within(addr, limit).await?;
+            let inner = self
+                .inner
+                .connect_watched(addr, left, watch.clone())
+                .await?;
+            let stream = Box::new(FaultStream::new(inner, addr.ip(), self.context.clone()));
+            let (injector, clock) = (self.context.injector.clone(), self.context.clock.clone());
+            let is_cut = move || injector.read(|faults| faults.is_cut(addr.ip()));
+            Ok(Box::new(Modelled::new(stream, clock, watch, is_cut)) as Conn)
         }
         .boxed()
     }

@@ -2,6 +2,7 @@
 
 pub mod fetch;
 pub mod http1;
+pub mod watch;
 
 use std::{io, net::SocketAddr, time::Duration};
 
@@ -42,8 +43,16 @@ pub trait Net: Send + Sync {
     /// Listens for TCP connections; port 0 picks a free port.
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>>;
 
-    /// Opens a TCP connection within `limit`, with `TCP_NODELAY`.
+    /// Opens a TCP connection within `limit`, with `TCP_NODELAY` and keepalive, as accepted ones have.
     fn connect(&self, addr: SocketAddr, limit: Duration) -> BoxFuture<'_, io::Result<Conn>>;
+
+    /// The same, for a connection that fails soon after the other machine, as far as `watch` says.
+    fn connect_watched(
+        &self,
+        addr: SocketAddr,
+        limit: Duration,
+        watch: watch::Watch,
+    ) -> BoxFuture<'_, io::Result<Conn>>;
 
     /// Binds a UDP socket; port 0 picks a free port.
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Datagram>>>;

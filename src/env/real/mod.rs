@@ -13,6 +13,7 @@ mod files;
 mod gpu;
 mod host;
 pub mod host_files;
+mod keepalive;
 mod memory_dir;
 mod mounts;
 mod net;

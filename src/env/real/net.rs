@@ -9,6 +9,8 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
+use super::keepalive::{self, Watched};
+use crate::net::watch::Watch;
 use crate::{Conn, Datagram, Listener, Net};
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -19,6 +21,13 @@ pub struct RealNet {
 }
 
 impl RealNet {
+    async fn open(&self, addr: SocketAddr, limit: Duration) -> io::Result<TcpStream> {
+        let connecting = tokio::time::timeout(limit, self.dial(addr));
+        let stream = connecting.await.map_err(|_| io::ErrorKind::TimedOut)??;
+        keepalive::prepare(&stream)?;
+        Ok(stream)
+    }
+
     async fn dial(&self, addr: SocketAddr) -> io::Result<TcpStream> {
         match self.source_addr {
             // A socket bound to a loopback address reaches loopback addresses only.
@@ -45,13 +54,17 @@ impl Net for RealNet {
     }
 
     fn connect(&self, addr: SocketAddr, limit: Duration) -> BoxFuture<'_, io::Result<Conn>> {
-        async move {
-            let connecting = tokio::time::timeout(limit, self.dial(addr));
-            let stream = connecting.await.map_err(|_| io::ErrorKind::TimedOut)??;
-            stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as Conn)
-        }
-        .boxed()
+        async move { Ok(Box::new(self.open(addr, limit).await?) as Conn) }.boxed()
+    }
+
+    fn connect_watched(
+        &self,
+        addr: SocketAddr,
+        limit: Duration,
+        watch: Watch,
+    ) -> BoxFuture<'_, io::Result<Conn>> {
+        async move { Ok(Box::new(Watched::new(self.open(addr, limit).await?, watch)) as Conn) }
+            .boxed()
     }
 
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Datagram>>> {
@@ -71,7 +84,7 @@ impl Listener for TcpListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Conn, SocketAddr)>> {
         async move {
             let (stream, from) = TcpListener::accept(self).await?;
-            stream.set_nodelay(true)?;
+            keepalive::prepare(&stream)?;
             Ok((Box::new(stream) as Conn, from))
         }
         .boxed()
@@ -94,7 +107,7 @@ impl Listener for Redirected {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Conn, SocketAddr)>> {
         async move {
             let (stream, _) = self.0.accept().await?;
-            stream.set_nodelay(true)?;
+            keepalive::prepare(&stream)?;
             let destination = rustix::net::sockopt::ip_original_dst(&stream)?;
             Ok((Box::new(stream) as Conn, destination.into()))
         }

@@ -20,9 +20,12 @@ use tokio::{sync::mpsc, time::sleep};
 use super::datagram::{Inbox, SimSocket};
 use super::pipe::{Pipe, SimStream};
 
+use crate::net::watch::{Modelled, Watch};
+use crate::real::RealClock;
 use crate::{Conn, Datagram, Entropy, Listener, Net, sim::SimEntropy};
 
-/// The maximum number of connections that wait to be accepted; further ones are refused.
+/// The maximum number of connections that wait to be accepted; further ones are refused, and watched
+/// ones wait.
 const BACKLOG: usize = 128;
 
 /// The range of one-way latencies between two machines, in microseconds.
@@ -271,6 +274,21 @@ impl SimNet {
         }
     }
 
+    /// Repeats a handshake that is dropped, by a cut link or a full backlog. Returns who answers it.
+    async fn until_admitted(&self, addr: SocketAddr) -> Machine {
+        let (network, here) = (&self.network, &self.machine);
+        loop {
+            let Some((owner, backlog)) = network.lock().listeners.get(&addr).cloned() else {
+                return here.clone();
+            };
+            let is_full = backlog.capacity() == 0 && !backlog.is_closed();
+            if !(is_full || network.is_cut(here, &owner) || network.is_cut(&owner, here)) {
+                return owner;
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+
     async fn dial(&self, addr: SocketAddr, limit: Duration) -> io::Result<Conn> {
         let target = self.network.lock().listeners.get(&addr).cloned();
         let owner = target
@@ -321,6 +339,23 @@ impl Net for SimNet {
 
     fn connect(&self, addr: SocketAddr, limit: Duration) -> BoxFuture<'_, io::Result<Conn>> {
         self.dial(addr, limit).boxed()
+    }
+
+    fn connect_watched(
+        &self,
+        addr: SocketAddr,
+        limit: Duration,
+        watch: Watch,
+    ) -> BoxFuture<'_, io::Result<Conn>> {
+        async move {
+            let dialled = tokio::time::timeout(limit, self.until_admitted(addr)).await;
+            let owner = dialled.map_err(|_| io::ErrorKind::TimedOut)?;
+            let conn = self.dial(addr, limit).await?;
+            let (network, here) = (self.network.clone(), self.machine.clone());
+            let is_cut = move || network.is_cut(&here, &owner) || network.is_cut(&owner, &here);
+            Ok(Box::new(Modelled::new(conn, Arc::new(RealClock), watch, is_cut)) as Conn)
+        }
+        .boxed()
     }
 
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Datagram>>> {

@@ -40,6 +40,8 @@ struct Series {
     counters: BTreeMap<Key, Values>,
     samples: BTreeMap<Key, Values>,
     dropped: u64,
+    /// The labels that were last looked for, whose memory is used again.
+    sought: Vec<(&'static str, String)>,
 }
 
 /// The identity of a series.
@@ -199,7 +201,9 @@ impl Metrics {
     pub fn count(&self, name: &'static str, labels: Labels, value: f64) {
         let now = self.inner.clock.now();
         let mut series = self.inner.series.lock();
-        if let Some(key) = series.admit(name, labels, |s| &s.counters) {
+        if let Some(known) = series.counter(name, labels) {
+            known.add(now, value);
+        } else if let Some(key) = series.admit(name, labels, |s| &s.counters) {
             series
                 .counters
                 .entry(key)
@@ -254,6 +258,21 @@ impl Metrics {
 }
 
 impl Series {
+    /// A counter that exists. Some count every request, so this allocates nothing.
+    fn counter(&mut self, name: &'static str, wanted: Labels) -> Option<&mut Values> {
+        let mut labels = std::mem::take(&mut self.sought);
+        labels.resize_with(wanted.len(), Default::default);
+        for (label, (name, value)) in labels.iter_mut().zip(wanted) {
+            label.0 = name;
+            (*value).clone_into(&mut label.1);
+        }
+        labels.sort_unstable();
+        let key = Key { name, labels };
+        let found = self.counters.get_mut(&key);
+        self.sought = key.labels;
+        found
+    }
+
     /// The key of a series that exists or may be added.
     fn admit<V>(
         &mut self,
