@@ -88,6 +88,7 @@ pub fn route_tags(bytes: &[u8]) {
         modify_index: 1,
         health: ServiceHealth::Passing,
         meta: BTreeMap::new(),
+        sidecar: None,
     };
     drop(Routes::new(&[service]));
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Index;
 use super::ids::{AllocId, JobId, Namespace, NodeId};
-use super::level::{Since, UnitSince, VariantSince};
+use super::level::{HintSince, Since, UnitSince, VariantSince};
 
 /// A service of a group or task. It is registered in native service discovery while the allocation
 /// runs.
@@ -249,6 +249,25 @@ pub struct ServiceRegistration {
     pub health: ServiceHealth,
     #[serde(with = "Since::<3>")]
     pub meta: BTreeMap<String, String>,
+    /// For a service of the mesh, and for the service that its proxy registers.
+    #[serde(with = "HintSince::<6>")]
+    pub sidecar: Option<Box<Sidecar>>,
+}
+
+/// How an instance of a service of the mesh can be reached from outside of its group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sidecar {
+    /// The name in the certificate of its proxy.
+    pub service: String,
+    /// Where the proxy accepts connections.
+    pub address: String,
+    pub port: u16,
+    /// The numbers of the port that the proxy leads to: in the group's network, and on the node.
+    pub service_ports: Vec<u16>,
+    /// The ports that lead into the group without the proxy, from every node.
+    pub published_ports: Vec<u16>,
+    /// Whether the registered address is that of the node, whose other ports belong to others.
+    pub has_node_address: bool,
 }
 
 /// The health of a service instance: the worst status of its checks.

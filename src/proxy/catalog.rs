@@ -157,6 +157,7 @@ pub(super) mod testing {
             modify_index: 1,
             health: tumen_model::service::ServiceHealth::Passing,
             meta: BTreeMap::new(),
+            sidecar: None,
         }
     }
 

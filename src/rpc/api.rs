@@ -259,6 +259,10 @@ pub enum Read {
     /// Whether the server that responds has `acl.enabled`. → [`Body::AclSetting`]
     #[serde(with = "UnitSince::<6>")]
     AclSetting,
+    /// A node, as the caller, asks for the certificate with which its ingress connects to the mesh. This
+    /// is the signing request (PKCS#10) in PEM format. → [`Body::ProxyCertificate`], `None` if the node
+    /// has no ingress
+    IngressCertificate(#[serde(with = "VariantSince::<6>")] String),
 }
 
 /// The response to a [`Query`].

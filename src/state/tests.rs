@@ -105,6 +105,7 @@ fn register_service(alloc: &Allocation) -> Change {
         modify_index: 0,
         health: ServiceHealth::Passing,
         meta: BTreeMap::new(),
+        sidecar: None,
     };
     Change::SetServices(SetServices {
         alloc: alloc.id,

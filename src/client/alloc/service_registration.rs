@@ -2,6 +2,8 @@
 //!
 //! Pure.
 
+mod sidecar;
+
 use std::collections::BTreeSet;
 
 use std::net::IpAddr;
@@ -58,6 +60,7 @@ pub fn registrations(
     let mut ids = BTreeSet::new();
     let registration = |(position, one)| {
         let mut registration = register(alloc, addresses, one);
+        registration.sidecar = sidecar::of(alloc, addresses, services, one, &registration);
         // Names that differ as they are written may be equal once resolved.
         if !ids.insert(registration.id.clone()) {
             registration.id += &format!("-{position}");
@@ -109,6 +112,7 @@ fn register(
         modify_index: 0,
         health: ServiceHealth::default(),
         meta: meta.clone(),
+        sidecar: None,
     }
 }
 

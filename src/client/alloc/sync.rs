@@ -39,9 +39,9 @@ struct Pending {
     sending: BTreeSet<AllocId>,
     /// The level of the cluster.
     level: Level,
-    /// Services that were sent without their health and metadata, which the cluster's level does not
-    /// have.
-    without_health: BTreeMap<AllocId, Vec<ServiceRegistration>>,
+    /// Services that were sent without their health, metadata or proxy, which the cluster's level does
+    /// not have.
+    incomplete: BTreeMap<AllocId, Vec<ServiceRegistration>>,
 }
 
 impl AllocSync {
@@ -57,13 +57,14 @@ impl AllocSync {
         self.wake.notify_one();
     }
 
-    /// Sets the level of the cluster. When it is the first one that has the health of services, all
-    /// services are sent again.
+    /// Sets the level of the cluster. When it rises, the services that the last one could not describe
+    /// are sent again.
     pub fn set_level(&self, level: Level) {
         let mut pending = self.pending.lock();
+        let has_risen = level > pending.level;
         pending.level = level;
-        if level >= Level::HAS_SERVICE_HEALTH && !pending.without_health.is_empty() {
-            for (id, services) in std::mem::take(&mut pending.without_health) {
+        if has_risen && level >= Level::HAS_SERVICE_HEALTH && !pending.incomplete.is_empty() {
+            for (id, services) in std::mem::take(&mut pending.incomplete) {
                 pending.services.entry(id).or_insert(services);
             }
             self.wake.notify_one();
@@ -155,17 +156,19 @@ impl AllocSync {
     fn delivered(&self, batch: Batch) {
         let mut pending = self.pending.lock();
         pending.sending.clear();
-        if batch.level >= Level::HAS_SERVICE_HEALTH {
-            return;
-        }
         for (id, services) in batch.services {
-            if services.is_empty() {
-                pending.without_health.remove(&id);
-            } else if pending.level >= Level::HAS_SERVICE_HEALTH {
+            let needed = if services.iter().any(|one| one.sidecar.is_some()) {
+                Level::INGRESS_IN_MESH
+            } else {
+                Level::HAS_SERVICE_HEALTH
+            };
+            if services.is_empty() || batch.level >= needed {
+                pending.incomplete.remove(&id);
+            } else if pending.level > batch.level && pending.level >= Level::HAS_SERVICE_HEALTH {
                 // It was raised during the request.
                 pending.services.entry(id).or_insert(services);
             } else {
-                pending.without_health.insert(id, services);
+                pending.incomplete.insert(id, services);
             }
         }
     }
@@ -193,9 +196,12 @@ struct Batch {
 async fn send(env: &Env, api: &dyn Api, identity: Identity, batch: &Batch) -> Result<(), ApiError> {
     let Identity { id: node, secret } = identity;
     let from = NodeCredentials { node, secret };
-    let services = batch.services.iter().map(|(alloc, services)| SetServices {
-        alloc: *alloc,
-        services: services.clone(),
+    let services = batch.services.iter().map(|(alloc, services)| {
+        let (alloc, mut services) = (*alloc, services.clone());
+        if batch.level < Level::INGRESS_IN_MESH {
+            services.iter_mut().for_each(|one| one.sidecar = None);
+        }
+        SetServices { alloc, services }
     });
     if batch.level >= Level::HAS_SERVICE_HEALTH {
         let allocs: Vec<_> = services.collect();

@@ -410,7 +410,7 @@ impl Fake {
                 events: Vec::new(),
             },
             Read::Sources(_) => Body::Sources(None),
-            Read::ProxyCertificate(_) => Body::ProxyCertificate(None),
+            Read::ProxyCertificate(_) | Read::IngressCertificate(_) => Body::ProxyCertificate(None),
             Read::Token(_) | Read::Introduction(_) | Read::NodeIdentity(_) => Body::Token(None),
             Read::PublicKeys => Body::PublicKeys(PublicKeys {
                 issuer: String::new(),

@@ -73,6 +73,26 @@ pub struct MeshService {
 }
 
 impl MeshService {
+    /// The name with which the ingress of every node connects. No job can have it, since the name of a
+    /// namespace has no `_`.
+    pub fn ingress() -> Self {
+        Self {
+            namespace: "_tumen".to_string(),
+            name: "ingress".to_string(),
+        }
+    }
+
+    /// Whether `source` may connect to it. `sources`: as in [`ProxySettings::sources`].
+    pub fn admits(&self, source: &Self, sources: Option<&[String]>) -> bool {
+        let matches = |pattern: &String| match pattern.split_once('/') {
+            Some((namespace, name)) => {
+                glob(namespace, &source.namespace) && glob(name, &source.name)
+            }
+            None => source.namespace == self.namespace && glob(pattern, &source.name),
+        };
+        sources.is_none_or(|sources| sources.iter().any(matches))
+    }
+
     /// Its address in [`VIRTUAL_RANGE`]. It follows from the name, so nothing has to be stored.
     pub fn virtual_ip(&self) -> Ipv4Addr {
         let hash = Sha256::digest(format!("{}/{}", self.namespace, self.name));
@@ -190,14 +210,7 @@ impl ProxySettings {
 
     /// Whether another service may connect to this one.
     pub fn admits(&self, source: &MeshService) -> bool {
-        let matches = |pattern: &String| match pattern.split_once('/') {
-            Some((namespace, name)) => {
-                glob(namespace, &source.namespace) && glob(name, &source.name)
-            }
-            None => source.namespace == self.service.namespace && glob(pattern, &source.name),
-        };
-        let sources = self.sources.as_ref();
-        sources.is_none_or(|sources| sources.iter().any(matches))
+        self.service.admits(source, self.sources.as_deref())
     }
 }
 

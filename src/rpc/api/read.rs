@@ -123,6 +123,8 @@ reads! {
     node_identity(from: NodeCredentials) -> Option<Token> = NodeIdentity(from) => Token;
     proxy_certificate(request: CertificateRequest) -> Option<ProxyCertificate>
         = ProxyCertificate(request) => ProxyCertificate;
+    ingress_certificate(request: String) -> Option<ProxyCertificate>
+        = IngressCertificate(request) => ProxyCertificate;
     sources(service: MeshService) -> Option<Vec<String>> = Sources(service) => Sources;
     replicated() -> Box<Replicated> = Replicated => Replicated;
     rollout(key: JobKey, id: Uuid) -> Progress = Rollout(key, id) => Rollout;

@@ -168,6 +168,7 @@ fn operations() -> Vec<Op> {
                     modify_index: 2,
                     health: Default::default(),
                     meta: BTreeMap::new(),
+                    sidecar: None,
                 }],
             },
         ),

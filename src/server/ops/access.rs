@@ -166,6 +166,7 @@ fn of_read(view: &Snapshot, query: &Query) -> Access {
         Read::ClientAllocs { .. }
         | Read::Token(_)
         | Read::ProxyCertificate(_)
+        | Read::IngressCertificate(_)
         | Read::NodeIdentity(_)
         | Read::PublicKeys
         | Read::Trust => Access::Open,

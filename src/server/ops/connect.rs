@@ -8,15 +8,16 @@ use std::time::Duration;
 use jiff::Timestamp as Time;
 use uuid::Uuid;
 
+use super::node_access::has_ingress;
 use crate::access::RunningTask;
 use crate::{Ctx, secrets};
 use tumen_auth::policy::Policy;
 use tumen_env::tls::{Authority, Lifetime, Names};
-use tumen_model::Timestamp;
 use tumen_model::cluster::root_key::RootKeyMeta;
 use tumen_model::glob;
 use tumen_model::job::connect::{CertificateRequest, MeshService, ProxyCertificate, proxy_config};
 use tumen_model::operation::NodeCredentials;
+use tumen_model::{Caller, Timestamp};
 use tumen_rpc::api::ApiError;
 use tumen_state::Snapshot;
 
@@ -53,6 +54,40 @@ pub(super) async fn certificate(
         namespace: alloc.namespace.to_string(),
         name: proxy.service,
     };
+    let signed = sign(
+        ctx,
+        &service,
+        &alloc.job.spec.region,
+        &request.signing_request,
+    );
+    signed.await.map(Some)
+}
+
+/// The certificate for the ingress of the node that asks for it; `None` if it has none.
+pub(super) async fn ingress_certificate(
+    ctx: &Ctx,
+    view: &Snapshot,
+    caller: &Caller,
+    signing_request: &str,
+) -> Result<Option<ProxyCertificate>, ApiError> {
+    let Caller::Node(from) = caller else {
+        return Err(ApiError::Denied);
+    };
+    view.authenticated_node(*from).ok_or(ApiError::Denied)?;
+    if !has_ingress(view, from.node) {
+        return Ok(None);
+    }
+    let service = MeshService::ingress();
+    let signed = sign(ctx, &service, &ctx.identities.region, signing_request);
+    signed.await.map(Some)
+}
+
+async fn sign(
+    ctx: &Ctx,
+    service: &MeshService,
+    region: &str,
+    signing_request: &str,
+) -> Result<ProxyCertificate, ApiError> {
     let now = ctx.now();
     // The first one is created when it is needed.
     let active = secrets::active_key(ctx).await?;
@@ -72,7 +107,7 @@ pub(super) async fn certificate(
     let missing = || ApiError::Unavailable(format!("no server that responds has root key {signs}"));
     let names = Names {
         common: service.name.clone(),
-        uris: vec![service.spiffe_id(&alloc.job.spec.region)],
+        uris: vec![service.spiffe_id(region)],
         ..Names::default()
     };
     let lifetime = Lifetime {
@@ -80,12 +115,12 @@ pub(super) async fn certificate(
         length: LIFETIME,
     };
     let signer = signer.ok_or_else(missing)?;
-    let signed = signer.sign(&request.signing_request, &names, lifetime);
-    Ok(Some(ProxyCertificate {
+    let signed = signer.sign(signing_request, &names, lifetime);
+    Ok(ProxyCertificate {
         certificate: signed.map_err(invalid)?,
         authorities,
         renew_at: now.plus(RENEW_AFTER),
-    }))
+    })
 }
 
 /// The services that may connect to this one, by the rules of all policies; `None`: no rule is for it, so

@@ -24,6 +24,8 @@ pub(super) fn reads(view: &Snapshot, node: NodeId, read: &Read) -> bool {
         Read::Namespaces => true,
         // It answers DNS queries, and forwards requests.
         Read::Service { .. } | Read::Services { .. } => true,
+        // Its ingress says why it does not reach a service of the mesh.
+        Read::Sources(_) => has_ingress(view, node),
         Read::Variables {
             namespace: Some(namespace),
             prefix: path,
@@ -68,8 +70,11 @@ fn takes_data_from(view: &Snapshot, alloc: &Allocation, node: NodeId) -> bool {
 
 /// Whether a variable has certificates of the ingress, and the node has registered with one.
 fn is_for_its_ingress(view: &Snapshot, node: NodeId, namespace: &Namespace, path: &str) -> bool {
-    let has_ingress = |node: Arc<_>| EntryPoint::of_node(&node).next().is_some();
-    *namespace == Namespace::default()
-        && path.starts_with("ingress/")
-        && view.node(node).is_some_and(has_ingress)
+    *namespace == Namespace::default() && path.starts_with("ingress/") && has_ingress(view, node)
+}
+
+/// Whether a node has registered with an ingress.
+pub(super) fn has_ingress(view: &Snapshot, node: NodeId) -> bool {
+    let node = view.node(node);
+    node.is_some_and(|node| EntryPoint::of_node(&node).next().is_some())
 }

@@ -201,7 +201,10 @@ fn keys(read: &Read) -> Vec<Key> {
             let key = |dir: &str| Key::VariableDir(Namespace::default(), dir.to_string());
             dirs.map(key).to_vec()
         }
-        Read::Token(_) | Read::NodeIdentity(_) | Read::ProxyCertificate(_) => Vec::new(),
+        Read::Token(_)
+        | Read::NodeIdentity(_)
+        | Read::ProxyCertificate(_)
+        | Read::IngressCertificate(_) => Vec::new(),
         Read::VolumeClaims { .. } => vec![Key::Table(Table::Jobs)],
         Read::Events(filter) => {
             let tables = filter.topics.iter().map(|(topic, _)| table_of(*topic));
@@ -334,6 +337,10 @@ async fn body(
         Read::Token(request) => Body::Token(identity::token(ctx, view, request).await?),
         Read::ProxyCertificate(request) => {
             Body::ProxyCertificate(connect::certificate(ctx, view, request).await?)
+        }
+        Read::IngressCertificate(request) => {
+            let signed = connect::ingress_certificate(ctx, view, &query.caller, request);
+            Body::ProxyCertificate(signed.await?)
         }
         Read::Events(filter) => {
             // What is applied meanwhile has its events already, so the next read starts there.

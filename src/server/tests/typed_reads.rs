@@ -168,6 +168,8 @@ async fn every_typed_read_gets_the_body_that_it_expects() {
         .check(read::node_identity(NodeCredentials { node, secret }))
         .await;
     reader.check(read::proxy_certificate(certificate)).await;
+    reader.caller = Caller::Node(NodeCredentials { node, secret });
+    reader.check(read::ingress_certificate(String::new())).await;
 
     assert_eq!(reader.sent, variants());
     cluster.stop().await;

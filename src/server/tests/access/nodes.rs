@@ -90,6 +90,45 @@ async fn only_nodes_with_an_ingress_read_its_keys() {
     cluster.stop().await;
 }
 
+/// Threat: ingress-in-mesh
+#[tokio::test(start_paused = true)]
+async fn only_nodes_with_an_ingress_get_its_certificate_of_the_mesh() {
+    let cluster = Cluster::secure().await;
+    let admin = cluster.bootstrap().await;
+    let (plain, mut ingress) = (node(1), node(2));
+    let port = ("tumen.ingress.port.web".to_string(), "80".to_string());
+    ingress.attributes.extend([port]);
+    for node in [&plain, &ingress] {
+        let op = Op::RegisterNode(Box::new(node.clone()));
+        cluster.op(op).await.unwrap();
+    }
+    let (request, key) = tumen_env::tls::signing_request().unwrap();
+    let ask = async |caller: Caller| {
+        let read = Read::IngressCertificate(request.clone());
+        cluster.read_as(&caller, read).await
+    };
+    let Ok(Body::ProxyCertificate(Some(signed))) = ask(as_node(&ingress)).await else {
+        panic!("no certificate");
+    };
+    let identity = tumen_env::tls::Identity::from_pem(&signed.certificate, &key).unwrap();
+    let certificate = tumen_env::tls::Certificate::read(identity.certificate()).unwrap();
+    assert_eq!(
+        certificate.names,
+        ["spiffe://global.nomad/ns/_tumen/svc/ingress"]
+    );
+    assert_eq!(ask(as_node(&plain)).await, Ok(Body::ProxyCertificate(None)));
+    let mut guessed = ingress.clone();
+    guessed.secret = uuid(99);
+    for caller in [as_node(&guessed), admin, Caller::Anonymous] {
+        assert_eq!(ask(caller).await, Err(ApiError::Denied));
+    }
+    for (node, may) in [(plain, false), (ingress, true)] {
+        let read = Read::Sources(MeshService::ingress());
+        assert_eq!(cluster.read_as(&as_node(&node), read).await.is_ok(), may);
+    }
+    cluster.stop().await;
+}
+
 /// Threat: other-nodes
 #[tokio::test(start_paused = true)]
 async fn a_purpose_shows_no_allocation_of_another_namespace() {
