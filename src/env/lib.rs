@@ -35,7 +35,7 @@ pub use files::alloc_fs::AllocFs;
 pub use files::disk::{Disk, DiskFile};
 pub use files::store::{Store, Stores};
 pub use host::Host;
-pub use net::{Conn, Datagram, Listener, Net, Stream};
+pub use net::{Conn, Datagram, Ends, Listener, Net, Stream};
 pub use task::runtime::Runtime;
 pub use task::{Task, TaskError, TaskSet, blocking, spawn, spawn_essential};
 pub use telemetry::log::LogRing;

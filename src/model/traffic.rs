@@ -17,19 +17,23 @@ pub const FAILED: &str = "failed";
 pub struct EntryPoint {
     pub name: String,
     pub port: u16,
+    pub is_udp: bool,
 }
 
 impl EntryPoint {
     pub const HTTP: &str = "web";
     pub const HTTPS: &str = "websecure";
-    /// With the name of an entry point behind it, the attribute of a node that has its port.
+    /// With the name of an entry point behind it, the attribute of a node that has its port: `80` or
+    /// `53/udp`.
     const ATTRIBUTE: &str = "tumen.ingress.port.";
+    const UDP: &str = "/udp";
 
     /// The attribute of its node.
     pub fn attribute(&self) -> (String, String) {
+        let protocol = if self.is_udp { Self::UDP } else { "" };
         (
             format!("{}{}", Self::ATTRIBUTE, self.name),
-            self.port.to_string(),
+            format!("{}{protocol}", self.port),
         )
     }
 
@@ -37,7 +41,8 @@ impl EntryPoint {
         node.attributes.iter().filter_map(|(key, port)| {
             Some(Self {
                 name: key.strip_prefix(Self::ATTRIBUTE)?.to_string(),
-                port: port.parse().ok()?,
+                port: port.trim_end_matches(Self::UDP).parse().ok()?,
+                is_udp: port.ends_with(Self::UDP),
             })
         })
     }

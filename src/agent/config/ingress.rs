@@ -87,6 +87,7 @@ impl ConfigReader<'_> {
         let all = keys.into_iter().map(|(name, key)| EntryPoint {
             name,
             port: self.int(&key, 0),
+            is_udp: false,
         });
         all.filter(|entry| entry.port > 0).collect()
     }

@@ -6,7 +6,7 @@ pub mod watch;
 
 use std::{io, net::SocketAddr, time::Duration};
 
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, future::BoxFuture};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A bidirectional byte stream.
@@ -17,10 +17,31 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 /// An open connection.
 pub type Conn = Box<dyn Stream>;
 
+/// The size of the largest datagram.
+pub const DATAGRAM_MAX: usize = 65_535;
+
+/// The two ends of a connection or a datagram.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ends {
+    pub peer: SocketAddr,
+    /// The address that the peer has asked, also if the socket is bound to all.
+    pub local: SocketAddr,
+}
+
 /// Accepts connections on one address.
 pub trait Listener: Send + Sync {
     /// The next connection and the address of its peer. Cancel-safe.
     fn accept(&self) -> BoxFuture<'_, io::Result<(Conn, SocketAddr)>>;
+
+    /// [`accept`](Self::accept) with both addresses.
+    fn accept_ends(&self) -> BoxFuture<'_, io::Result<(Conn, Ends)>> {
+        async move {
+            let (conn, peer) = self.accept().await?;
+            let local = self.local_addr()?;
+            Ok((conn, Ends { peer, local }))
+        }
+        .boxed()
+    }
 
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
@@ -35,6 +56,22 @@ pub trait Datagram: Send + Sync {
         buffer: &'a mut [u8],
     ) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>>;
 
+    /// The next whole datagram. A real socket holds no buffer while it waits. Cancel-safe.
+    fn receive(&self) -> BoxFuture<'_, io::Result<(Vec<u8>, Ends)>> {
+        async move {
+            let mut buffer = vec![0; DATAGRAM_MAX];
+            let (length, peer) = self.recv_from(&mut buffer).await?;
+            let local = self.local_addr()?;
+            Ok((buffer[..length].to_vec(), Ends { peer, local }))
+        }
+        .boxed()
+    }
+
+    /// Sends to the peer of a [received](Self::receive) datagram, from the address that it has asked.
+    fn reply<'a>(&'a self, bytes: &'a [u8], ends: Ends) -> BoxFuture<'a, io::Result<()>> {
+        self.send_to(bytes, ends.peer)
+    }
+
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
@@ -42,6 +79,12 @@ pub trait Datagram: Send + Sync {
 pub trait Net: Send + Sync {
     /// Listens for TCP connections; port 0 picks a free port.
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>>;
+
+    /// [`listen`](Self::listen) as Go does: `0.0.0.0` and `::` are all addresses of both families, or
+    /// of IPv4 on a machine without IPv6.
+    fn listen_dual(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+        self.listen(addr)
+    }
 
     /// Opens a TCP connection within `limit`, with `TCP_NODELAY` and keepalive, as accepted ones have.
     fn connect(&self, addr: SocketAddr, limit: Duration) -> BoxFuture<'_, io::Result<Conn>>;
@@ -56,6 +99,12 @@ pub trait Net: Send + Sync {
 
     /// Binds a UDP socket; port 0 picks a free port.
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Datagram>>>;
+
+    /// [`listen_dual`](Self::listen_dual) for a UDP socket that [receives](Datagram::receive) and
+    /// [replies](Datagram::reply).
+    fn bind_udp_dual(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Datagram>>> {
+        self.bind_udp(addr)
+    }
 
     /// Resolves `host:port`.
     fn resolve<'a>(&'a self, target: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>>;

@@ -8,6 +8,7 @@
 mod alloc_fs;
 mod clock;
 mod disk;
+mod dual;
 mod entropy;
 mod files;
 mod gpu;

@@ -9,9 +9,10 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
+use super::dual;
 use super::keepalive::{self, Watched};
 use crate::net::watch::Watch;
-use crate::{Conn, Datagram, Listener, Net};
+use crate::{Conn, Datagram, Ends, Listener, Net};
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealNet {
@@ -53,6 +54,10 @@ impl Net for RealNet {
         .boxed()
     }
 
+    fn listen_dual(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+        async move { Ok(Box::new(dual::listen(addr)?) as Box<dyn Listener>) }.boxed()
+    }
+
     fn connect(&self, addr: SocketAddr, limit: Duration) -> BoxFuture<'_, io::Result<Conn>> {
         async move { Ok(Box::new(self.open(addr, limit).await?) as Conn) }.boxed()
     }
@@ -75,6 +80,10 @@ impl Net for RealNet {
         .boxed()
     }
 
+    fn bind_udp_dual(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Datagram>>> {
+        async move { Ok(Box::new(dual::bind_udp(addr)?) as Box<dyn Datagram>) }.boxed()
+    }
+
     fn resolve<'a>(&'a self, target: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         async move { Ok(tokio::net::lookup_host(target).await?.collect()) }.boxed()
     }
@@ -82,10 +91,16 @@ impl Net for RealNet {
 
 impl Listener for TcpListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Conn, SocketAddr)>> {
+        let accepted = self.accept_ends();
+        async move { accepted.await.map(|(conn, ends)| (conn, ends.peer)) }.boxed()
+    }
+
+    fn accept_ends(&self) -> BoxFuture<'_, io::Result<(Conn, Ends)>> {
         async move {
             let (stream, from) = TcpListener::accept(self).await?;
             keepalive::prepare(&stream)?;
-            Ok((Box::new(stream) as Conn, from))
+            let ends = dual::canonical(from, stream.local_addr()?);
+            Ok((Box::new(stream) as Conn, ends))
         }
         .boxed()
     }
@@ -129,6 +144,14 @@ impl Datagram for UdpSocket {
         buffer: &'a mut [u8],
     ) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>> {
         UdpSocket::recv_from(self, buffer).boxed()
+    }
+
+    fn receive(&self) -> BoxFuture<'_, io::Result<(Vec<u8>, Ends)>> {
+        dual::receive(self).boxed()
+    }
+
+    fn reply<'a>(&'a self, bytes: &'a [u8], ends: Ends) -> BoxFuture<'a, io::Result<()>> {
+        dual::reply(self, bytes, ends).boxed()
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {

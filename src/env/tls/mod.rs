@@ -31,6 +31,7 @@ pub use files::{
     FileError, PemFile, authorities, authorities_of, certificate_of, certificates,
     machine_authorities,
 };
-pub use stream::{Hello, Secured, accept, connect, first_byte, is_hello, peek_hello};
+pub use stream::{Hello, Secured, accept, connect, first_byte, is_hello, peek_hello, unread};
+pub use verify::KnownClients;
 
 pub use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};

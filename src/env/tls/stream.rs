@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::server::Acceptor;
-use tokio_rustls::rustls::{ClientConfig, ServerConfig};
+use tokio_rustls::rustls::{CipherSuite, ClientConfig, ProtocolVersion, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use crate::{Clock, Conn, timeout};
@@ -33,6 +33,10 @@ pub struct Secured {
     pub conn: Conn,
     /// The certificate of the other end, if it has one.
     pub certificate: Option<CertificateDer<'static>>,
+    /// The certificates that it has sent after its own.
+    pub issuers: Vec<CertificateDer<'static>>,
+    pub version: Option<ProtocolVersion>,
+    pub cipher_suite: Option<CipherSuite>,
     /// The protocol that both ends have selected (ALPN).
     pub protocol: Option<Vec<u8>>,
 }
@@ -138,9 +142,22 @@ fn secured(stream: TlsStream<Conn>) -> Secured {
     let certificates = state.peer_certificates();
     Secured {
         certificate: certificates.and_then(|all| all.first()).cloned(),
+        issuers: certificates
+            .into_iter()
+            .flatten()
+            .skip(1)
+            .cloned()
+            .collect(),
+        version: state.protocol_version(),
+        cipher_suite: state.negotiated_cipher_suite().map(|suite| suite.suite()),
         protocol: state.alpn_protocol().map(<[u8]>::to_vec),
         conn: Box::new(Closing(stream)),
     }
+}
+
+/// Puts bytes that were read too early back into a connection.
+pub fn unread(early: Bytes, conn: Conn) -> Conn {
+    Box::new(Unread { early, conn })
 }
 
 /// A connection whose first bytes were read too early.

@@ -297,7 +297,7 @@ impl ServerCertVerifier for Servers {
 
 /// The clients that a server accepts: those with a certificate of certain authorities.
 #[derive(Debug)]
-pub(super) struct KnownClients {
+pub struct KnownClients {
     trusted: Arc<RootCertStore>,
     webpki: Arc<dyn ClientCertVerifier>,
     /// Whether those without any certificate are accepted, too.
@@ -305,7 +305,7 @@ pub(super) struct KnownClients {
 }
 
 impl KnownClients {
-    pub(super) fn new(trusted: RootCertStore, optional: bool) -> Result<Self, Error> {
+    pub fn new(trusted: RootCertStore, optional: bool) -> Result<Self, Error> {
         let trusted = Arc::new(trusted);
         let webpki = WebPkiClientVerifier::builder_with_provider(trusted.clone(), provider());
         let webpki = webpki.build();

@@ -54,9 +54,14 @@ impl World {
         for (name, port) in [("web", 80), ("websecure", 8443), ("db", 5432)] {
             let listener = env.net.listen(SocketAddr::new(addr(HTTP).ip(), port)).await;
             let name = name.to_string();
-            settings
-                .listeners
-                .push((EntryPoint { name, port }, listener.unwrap()));
+            settings.listeners.push((
+                EntryPoint {
+                    name,
+                    port,
+                    is_udp: false,
+                },
+                listener.unwrap(),
+            ));
         }
         let run = run(env.clone(), cluster.clone(), settings, tasks.clone());
         TaskSet::new(CancellationToken::new()).spawn("entry", run);

@@ -290,6 +290,7 @@ fn connections_are_routed_by_port_and_host() {
         ("websecure", 6379, None, None),
     ] {
         let entry = EntryPoint {
+            is_udp: false,
             name: name.to_string(),
             port,
         };
@@ -382,6 +383,7 @@ fn a_refused_router_closes_other_services_only_at_its_own_hosts() {
 /// The name of the route for a connection with TLS.
 fn find_tcp<'r>(routes: &'r Routes, entry: &str, host: &str) -> Option<&'r str> {
     let entry = EntryPoint {
+        is_udp: false,
         name: entry.to_string(),
         port: 1,
     };
