@@ -178,6 +178,7 @@ fn node_config(
         host_volumes: settings.host_volumes.clone(),
         host_networks: host_networks(settings),
         entry_points: settings.ingress.entry_points.clone(),
+        advertising: settings.advertising.clone(),
         eligible: !settings.default_ineligible,
         version: VERSION.to_string(),
         revision: revision::get().to_string(),

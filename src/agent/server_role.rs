@@ -118,6 +118,8 @@ impl Replica {
             autopilot: self.settings.autopilot,
             scheduler: self.settings.scheduler,
             gc: self.settings.gc,
+            agent_names: self.settings.agent_names.clone(),
+            advertising: self.settings.advertising.clone(),
             federation: federation.clone(),
             pool: self.pool.clone(),
         };

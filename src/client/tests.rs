@@ -347,6 +347,7 @@ pub(super) fn config() -> Config {
             version: "0.1.0".to_string(),
             revision: String::new(),
             entry_points: Vec::new(),
+            advertising: Default::default(),
         },
         alloc_dir: "/allocs".into(),
         max_kill_timeout: Duration::from_secs(30),

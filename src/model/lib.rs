@@ -4,6 +4,7 @@
 //! variants are never reordered.
 
 pub mod acl;
+pub mod catalog;
 pub mod cluster;
 pub mod event;
 pub mod failpoints;

@@ -5,6 +5,7 @@
 //! only ever appended. Callers build reads with the constructors in [`read`], which pair each
 //! [`Read`] with the type of its result.
 
+pub mod catalog;
 mod job_list;
 pub mod read;
 mod typed;
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use tumen_model::acl::identity::{IntroductionRequest, PublicKeys, Token, TokenRequest};
 use tumen_model::acl::permit::{Permit, PermitScope};
 use tumen_model::acl::{AclObjects, AclRead};
+use tumen_model::catalog::{CatalogQuery, Listing};
 use tumen_model::cluster::autopilot::AutopilotConfig;
 use tumen_model::cluster::pool::NodePool;
 use tumen_model::cluster::replication::Replicated;
@@ -263,6 +265,10 @@ pub enum Read {
     /// is the signing request (PKCS#10) in PEM format. → [`Body::ProxyCertificate`], `None` if the node
     /// has no ingress
     IngressCertificate(#[serde(with = "VariantSince::<6>")] String),
+    /// Services as users of Consul see them; [`catalog::read`] also works with older servers. The
+    /// result may change without a new index, because gossip decides which servers are alive. →
+    /// [`Body::Catalog`]
+    Catalog(#[serde(with = "VariantSince::<6>")] CatalogQuery),
 }
 
 /// The response to a [`Query`].
@@ -332,6 +338,7 @@ pub enum Body {
     Rollout(#[serde(with = "VariantSince::<5>")] Progress),
     Permit(#[serde(with = "VariantSince::<6>")] Permit),
     AclSetting(#[serde(with = "VariantSince::<6>")] bool),
+    Catalog(#[serde(with = "VariantSince::<6>")] Listing),
 }
 
 /// The Raft cluster as one server sees it.

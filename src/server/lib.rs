@@ -59,6 +59,7 @@ use tumen_consensus::not_leader;
 use tumen_consensus::{Consensus, ProposeError};
 use tumen_env::{Env, SteadyClock, TaskSet, timeout};
 use tumen_federation::{Federation, NoPath};
+use tumen_model::catalog::{Advertising, AgentNames};
 use tumen_model::cluster::autopilot::AutopilotConfig;
 use tumen_model::cluster::workers::{WorkerConfig, WorkerStatus};
 use tumen_model::scheduling::view::SchedulerConfig;
@@ -87,6 +88,10 @@ pub struct RaftCluster {
     /// The configuration of the scheduler that a new cluster starts with.
     pub scheduler: SchedulerConfig,
     pub gc: GcConfig,
+    /// The names of the agents in the catalog.
+    pub agent_names: AgentNames,
+    /// How the servers appear there.
+    pub advertising: Advertising,
     /// For requests to the other servers.
     pub pool: Pool,
     /// For requests to other regions.

@@ -81,6 +81,9 @@ pub enum Key {
     Variable(#[serde(with = "VariantSince::<3>")] Namespace, String),
     /// All variables below a directory, which ends with a slash or is empty.
     VariableDir(#[serde(with = "VariantSince::<3>")] Namespace, String),
+    /// The services of all namespaces with this [folded](tumen_model::catalog::folded) name. It only
+    /// wakes readers: its index is that of the table, so it is never stored.
+    ServiceName(#[serde(with = "VariantSince::<6>")] String),
 }
 
 impl Key {
@@ -97,7 +100,10 @@ impl Key {
             | Self::DeploymentAllocs(_) => Table::Allocs,
             Self::JobEvals(_) | Self::Eval(_) => Table::Evals,
             Self::JobDeployments(_) | Self::Deployment(_) => Table::Deployments,
-            Self::JobServices(_) | Self::AllocServices(_) | Self::Service(..) => Table::Services,
+            Self::JobServices(_)
+            | Self::AllocServices(_)
+            | Self::Service(..)
+            | Self::ServiceName(_) => Table::Services,
             Self::Node(_) => Table::Nodes,
             Self::Variable(..) | Self::VariableDir(..) => Table::Variables,
         }

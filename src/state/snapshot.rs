@@ -287,6 +287,21 @@ impl Snapshot {
         instances
     }
 
+    /// The instances of all namespaces with any spelling of a name, except those on lost nodes.
+    pub fn services_called(&self, name: &str) -> Vec<ServiceRegistration> {
+        let mut instances = self.tables.services.called(name);
+        instances.retain(|service| self.is_reachable(service));
+        instances
+    }
+
+    /// The jobs of one namespace.
+    pub fn jobs_of_namespace<'a>(
+        &'a self,
+        namespace: &'a Namespace,
+    ) -> impl Iterator<Item = &'a Arc<Job>> {
+        self.tables.jobs.of_namespace(namespace)
+    }
+
     /// The services of one allocation.
     pub fn services_of_alloc(&self, id: AllocId) -> Vec<ServiceRegistration> {
         self.tables.services.of_alloc(id)

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use tumen_model::AllocId;
+use tumen_model::catalog::CatalogQuery;
 use tumen_model::job::connect::{MeshService, ProxyIdentity};
 use tumen_model::time::Timestamp;
 
@@ -22,6 +23,9 @@ pub enum Dependency {
     Service { namespace: String, name: String },
     /// All services; the namespace can be `*`. → [`Data::Services`]
     Services { namespace: String },
+    /// Services as Consul's functions see them. → [`Data::Service`] with a name, else
+    /// [`Data::Services`]
+    Catalog(CatalogQuery),
     /// → [`Data::Nodes`]
     Nodes,
     /// A file of the task, by the path that the template has for it. The caller must refuse paths
@@ -60,6 +64,7 @@ impl Dependency {
             | Self::Variables { .. }
             | Self::Service { .. }
             | Self::Services { .. }
+            | Self::Catalog(_)
             | Self::Nodes
             | Self::File { .. }
             | Self::Token { .. }
@@ -83,6 +88,14 @@ impl fmt::Display for Dependency {
                 write!(f, "service `{name}` in namespace `{namespace}`")
             }
             Self::Services { namespace } => write!(f, "services in namespace `{namespace}`"),
+            Self::Catalog(query) => {
+                match &query.name {
+                    Some(name) => write!(f, "service `{name}`")?,
+                    None => f.write_str("services")?,
+                }
+                let namespace = query.scope.namespace();
+                namespace.map_or(Ok(()), |name| write!(f, " in namespace `{name}`"))
+            }
             Self::Nodes => f.write_str("list of nodes"),
             Self::File { path } => write!(f, "file `{path}`"),
             Self::Token { identity, .. } => write!(f, "token of the identity `{identity}`"),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::*;
 use tumen_gotemplate::{Absent, Budget, Limits, Syntax, Template, Value};
+use tumen_model::catalog::{self, CatalogQuery};
 use tumen_model::time::Timestamp;
 
 thread_local! {
@@ -223,9 +224,12 @@ fn ten_thousand_instances_can_be_rendered() {
         ..Instance::default()
     };
     let service = |number: u16| {
-        let (namespace, name) = ("default".to_string(), format!("s{number}"));
+        let query = CatalogQuery::named(
+            &format!("s{number}"),
+            catalog::Scope::From("default".into()),
+        );
         let instances = Data::Service((0..10).map(instance).collect());
-        (Dependency::Service { namespace, name }, Arc::new(instances))
+        (Dependency::Catalog(query), Arc::new(instances))
     };
     let template = r#"{{$seen := sprig_dict}}{{range $n := 1000}}{{$name := print "s" $n}}
         {{- $seen = sprig_merge $seen (sprig_dict $name 1)}}{{range service $name}}

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::*;
+use tumen_model::catalog::{self, CatalogQuery};
 use tumen_model::time::Timestamp;
 
 fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
@@ -125,6 +126,22 @@ fn cluster() -> BTreeMap<Dependency, Arc<Data>> {
         namespace: namespace(),
         tags: vec!["green".to_string(), "blue".to_string()],
     };
+    let from_home = || catalog::Scope::From(namespace().into());
+    for (name, scope, found) in [
+        ("api", from_home(), instances()),
+        ("none", from_home(), Vec::new()),
+        ("api", catalog::Scope::Only("other".into()), Vec::new()),
+    ] {
+        let query = CatalogQuery::named(name, scope);
+        add(Dependency::Catalog(query), Data::Service(found));
+    }
+    add(
+        Dependency::Catalog(CatalogQuery {
+            name: None,
+            scope: from_home(),
+        }),
+        Data::Services(vec![summary.clone()]),
+    );
     add(
         Dependency::Services {
             namespace: namespace(),
@@ -261,6 +278,11 @@ fn functions_give_what_consul_template_gives() {
             "{{with secret \"kv/data/app\"}}{{.Data.data.token}} {{.Data.token}} {{.Data | toJSON}}{{end}}",
             "t0ken t0ken {\"token\":\"t0ken\"}",
         ),
+        (
+            "{{eq (len (service \"GREEN.Api@DC1|any\")) (len (service \"green.api|any\"))}}",
+            "true",
+        ),
+        ("{{len (service \"api?ns=other\")}}", "0"),
         ("{{if in (service \"api\") \"x\"}}a{{else}}b{{end}}", "b"),
         (
             "{{scratch.Set \"a\" 1}}{{scratch.MapSet \"m\" \"b\" 2}}{{scratch.MapSetX \"m\" \"b\" 3}}{{scratch.MapSet \"m\" \"a\" 4}}{{scratch.Get \"a\"}}{{scratch.MapValues \"m\"}}{{scratch.Key \"z\"}}",

@@ -31,7 +31,7 @@ const FLAGS: &[(&str, &str, &str)] = &[
     ("vault-namespace", "vault.namespace", "NAME"),
     ("vault-tls-server-name", "vault.tls_server_name", "NAME"),
     ("vault-tls-skip-verify", "vault.tls_skip_verify", BOOL),
-    // Not in the help: they only cause the warning that Consul is not used.
+    // Not in the help: most only cause the warning that Consul is not used.
     ("consul-address", "consul.address", "ADDRESS"),
     ("consul-auth", "consul.auth", "SECRET"),
     ("consul-auto-advertise", "consul.auto_advertise", BOOL),

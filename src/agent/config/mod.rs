@@ -8,6 +8,7 @@ mod acl;
 mod addresses;
 mod artifact;
 mod audit;
+mod catalog;
 mod docker;
 mod exec;
 pub mod flags;
@@ -53,6 +54,7 @@ use tumen_drivers::exec::ExecOptions;
 use tumen_drivers::network::NetworkOptions;
 use tumen_gossip::Key;
 use tumen_http as http;
+use tumen_model::catalog::{Advertising, AgentNames};
 use tumen_model::cluster::autopilot::AutopilotConfig;
 use tumen_model::cluster::cores::CoreSet;
 use tumen_model::cluster::host_network::HostNetwork;
@@ -102,6 +104,8 @@ pub struct Config {
     pub ports: Ports,
     /// The address on which a client's name server listens; `None`: there is none.
     pub dns: Option<SocketAddr>,
+    /// The name servers that it asks for the names of other domains.
+    pub recursors: Vec<SocketAddr>,
     pub join: JoinConfig,
     /// Encrypts the gossip, and authenticates connections to the rpc port.
     pub encrypt: Option<Key>,
@@ -212,6 +216,9 @@ pub struct ServerConfig {
     /// The initial scheduler configuration of a new cluster.
     pub scheduler: SchedulerConfig,
     pub gc: tumen_server::GcConfig,
+    /// The names of all agents in the catalog.
+    pub agent_names: AgentNames,
+    pub advertising: Advertising,
 }
 
 /// The configuration of a client.
@@ -221,6 +228,7 @@ pub struct ClientConfig {
     pub networks: NetworkOptions,
     pub state_dir: Option<PathBuf>,
     pub alloc_dir: Option<PathBuf>,
+    pub advertising: Advertising,
     pub node_class: String,
     pub node_pool: String,
     pub meta: BTreeMap<String, String>,

@@ -112,6 +112,9 @@ impl ConfigReader<'_> {
         join.retry.extend(servers.map(ToString::to_string));
         let alone = join.once.is_empty() && join.retry.is_empty();
         let creates_cluster = server.as_ref().is_some_and(|s| s.bootstrap_expect == 1);
+        if !server_on {
+            self.warn_of_client_name();
+        }
         if self.is_set("consul") && alone && !creates_cluster {
             warnings.push(
                 "WARNING: there are no agents to join, and Consul is not asked for them: set \
@@ -141,6 +144,7 @@ impl ConfigReader<'_> {
             },
             dns: self.dns(bind.rpc.ip(), machine),
             join,
+            recursors: self.recursors(),
             encrypt: self.encrypt(),
             tls,
             secure: secure.on,
@@ -362,6 +366,8 @@ impl ConfigReader<'_> {
             autopilot: self.autopilot(),
             scheduler: self.scheduler(),
             gc: self.gc(),
+            agent_names: self.agent_names(),
+            advertising: self.advertising(),
         }
     }
 
@@ -505,6 +511,7 @@ impl ConfigReader<'_> {
             networks: self.networks(),
             state_dir: self.path("client.state_dir", "client.state_dir"),
             alloc_dir: self.path("client.alloc_dir", "client.alloc_dir"),
+            advertising: self.advertising(),
             node_class: self.text("client.node_class").unwrap_or_default(),
             node_pool: self.node_pool(),
             meta: self.texts("client.meta"),

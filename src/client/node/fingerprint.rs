@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 
 use tumen_env::host::{Gpu, HostFacts};
 use tumen_model::Timestamp;
+use tumen_model::catalog::Advertising;
 use tumen_model::cluster::cores::{self, CoreSet};
 use tumen_model::cluster::device::NodeDevices;
 use tumen_model::cluster::host_network::HostNetwork;
@@ -59,6 +60,8 @@ pub struct NodeConfig {
     pub host_networks: BTreeMap<String, HostNetwork>,
     /// The ports of its ingress.
     pub entry_points: Vec<EntryPoint>,
+    /// How its agent appears in the catalog.
+    pub advertising: Advertising,
     pub eligible: bool,
     pub version: String,
     pub revision: String,
@@ -243,7 +246,8 @@ fn host_attributes(config: &NodeConfig, facts: &HostFacts) -> BTreeMap<String, S
     let numa = numa.iter().filter(|(_, cores)| !cores.is_empty());
     let numa = numa.map(|(id, of_node)| (format!("{prefix}{id}{suffix}"), cores::text(of_node)));
     let ingress = config.entry_points.iter().map(EntryPoint::attribute);
-    known.chain(numa).chain(ingress).collect()
+    let service = config.advertising.attributes();
+    known.chain(numa).chain(ingress).chain(service).collect()
 }
 
 /// The GPUs by model.
@@ -366,6 +370,7 @@ mod tests {
             version: "0.1.0".to_string(),
             revision: String::new(),
             entry_points: Vec::new(),
+            advertising: Default::default(),
         }
     }
 

@@ -426,6 +426,7 @@ impl Fake {
             | Read::Replicated
             | Read::Rollout(..)
             | Read::AclSetting
+            | Read::Catalog(_)
             | Read::Permit(_)
             | Read::VerifyPermit(..) => {
                 return Err(ApiError::BadRequest("ACL support disabled".to_string()));

@@ -14,6 +14,7 @@ use uuid::Uuid;
 use tumen_model::acl::identity::{IntroductionRequest, PublicKeys, Token, TokenRequest};
 use tumen_model::acl::permit::{Permit, PermitScope};
 use tumen_model::acl::{AclObjects, AclPolicy, AclRead, AclRole, AclToken};
+use tumen_model::catalog::{CatalogQuery, Listing};
 use tumen_model::cluster::autopilot::AutopilotConfig;
 use tumen_model::cluster::pool::NodePool;
 use tumen_model::cluster::replication::Replicated;
@@ -95,6 +96,7 @@ reads! {
         = Services { namespace } => Services;
     service(namespace: Namespace, name: String) -> Vec<ServiceRegistration>
         = Service { namespace, name } => Services;
+    catalog(query: CatalogQuery) -> Listing = Catalog(query) => Catalog;
     scheduler_config() -> SchedulerConfig = SchedulerConfig => SchedulerConfig;
     raft() -> RaftView = Raft => Raft;
     client_allocs(node: NodeId, secret: Uuid, changes_only: bool) -> ClientAllocs

@@ -134,6 +134,10 @@ fn of_read(view: &Snapshot, query: &Query) -> Access {
             namespace: Some(namespace),
         }
         | Read::Service { namespace, .. } => Access::Services(namespace.clone()),
+        Read::Catalog(query) => match query.scope.namespace() {
+            Some(namespace) => Access::Services(namespace.clone()),
+            None => Access::SignedIn,
+        },
         Read::Nodes | Read::Node(_) | Read::NodeAllocs(_) => match &query.purpose {
             None | Some(Purpose::Use(_)) => Access::ReadNodes,
             Some(Purpose::UseIn(namespace, capability)) => {
@@ -403,6 +407,8 @@ pub(super) fn visible(rights: &Rights, query: &Query, mut body: Body) -> Body {
             }
             _ => event.namespace().is_some_and(&reads),
         }),
+        // The rights decide already which namespace a name stands for.
+        Body::Catalog(_) => {}
         // Single objects, which are checked before they are read.
         Body::Job(_)
         | Body::JobVersions(_)

@@ -9,6 +9,7 @@ mod access;
 pub(super) mod acl;
 mod alloc;
 mod authoritative;
+mod catalog;
 mod client;
 mod connect;
 mod deployment;

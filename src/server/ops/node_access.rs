@@ -23,7 +23,7 @@ pub(super) fn reads(view: &Snapshot, node: NodeId, read: &Read) -> bool {
         // Its ingress keeps their hosts for them.
         Read::Namespaces => true,
         // It answers DNS queries, and forwards requests.
-        Read::Service { .. } | Read::Services { .. } => true,
+        Read::Service { .. } | Read::Services { .. } | Read::Catalog(_) => true,
         // Its ingress says why it does not reach a service of the mesh.
         Read::Sources(_) => has_ingress(view, node),
         Read::Variables {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{
-    access, acl, connect, explain, identity, introduction, job_list, node_identity, permit,
-    root_key, snapshot, variable,
+    access, acl, catalog, connect, explain, identity, introduction, job_list, node_identity,
+    permit, root_key, snapshot, variable,
 };
 use crate::Ctx;
 use crate::access::Rights;
@@ -65,11 +65,12 @@ pub(super) async fn read(ctx: &Arc<Ctx>, query: Query) -> Result<QueryResponse, 
         Some((node, secret)) => open_poll(ctx, node, secret)?,
         None => None,
     };
-    let keys = keys(&query.read);
+    let keys = keys(ctx, &query.read);
     let blocks = query.min_index > 0;
     let watcher = blocks.then(|| ctx.raft.store().watch(keys.iter().cloned()));
     let clock = &*ctx.env.clock;
     let deadline = clock.now() + query.wait.min(Duration::from_secs(3600));
+    let mut servers = catalog::ServerWatch::of(ctx, &query.read);
     // The index before a wait in which nothing changed.
     let mut unchanged = None;
     loop {
@@ -88,6 +89,7 @@ pub(super) async fn read(ctx: &Arc<Ctx>, query: Query) -> Result<QueryResponse, 
                 biased;
                 changed = timeout_at(clock, deadline, watcher.changed()) => changed.is_ok(),
                 () = ctx.out_of_contact.notified(), if may_be_stale => false,
+                () = servers.may_have_changed(clock) => false,
             };
             unchanged = (!changed).then_some(index);
             continue;
@@ -109,7 +111,7 @@ async fn catch_up(ctx: &Ctx, query: &Query) -> bool {
     if reached() {
         return true;
     }
-    let watcher = ctx.raft.store().watch(keys(&query.read));
+    let watcher = ctx.raft.store().watch(keys(ctx, &query.read));
     let reaching = async {
         while !reached() {
             watcher.changed().await;
@@ -153,12 +155,12 @@ async fn respond(
         index,
         known_leader: has_leader && last_contact < LEADER_CONTACT_MAX,
         last_contact,
-        body: access::visible(rights, query, body(ctx, view, query, part).await?),
+        body: access::visible(rights, query, body(ctx, view, query, rights, part).await?),
     })
 }
 
 /// The keys that a read depends on: a blocking read waits for a change of one of them.
-fn keys(read: &Read) -> Vec<Key> {
+fn keys(ctx: &Ctx, read: &Read) -> Vec<Key> {
     match read {
         Read::Jobs { .. } => vec![Key::Table(Table::Jobs), Key::Table(Table::Allocs)],
         Read::Job(key) | Read::JobVersions(key) => vec![Key::Job(key.clone())],
@@ -183,6 +185,7 @@ fn keys(read: &Read) -> Vec<Key> {
         Read::DeploymentAllocs(id) => vec![Key::DeploymentAllocs(*id)],
         Read::Services { .. } => vec![Key::Table(Table::Services)],
         Read::Service { namespace, name } => vec![Key::Service(namespace.clone(), name.clone())],
+        Read::Catalog(query) => catalog::keys(ctx, query),
         Read::SchedulerConfig | Read::AutopilotConfig => vec![Key::Table(Table::Config)],
         Read::Pools => vec![Key::Table(Table::Pools)],
         Read::Raft | Read::ClusterHealth | Read::Snapshot => Vec::new(),
@@ -244,6 +247,7 @@ async fn body(
     ctx: &Ctx,
     view: &Snapshot,
     query: &Query,
+    rights: &Rights,
     part: Option<Part>,
 ) -> Result<Body, ApiError> {
     Ok(match &query.read {
@@ -309,6 +313,7 @@ async fn body(
             Body::Services(all.cloned().collect())
         }
         Read::Service { namespace, name } => Body::Services(view.service(namespace, name)),
+        Read::Catalog(query) => Body::Catalog(catalog::read(ctx, view, query, rights)),
         Read::SchedulerConfig => Body::SchedulerConfig(view.scheduler_config()),
         Read::AutopilotConfig => Body::AutopilotConfig(view.autopilot_config()),
         Read::ClusterHealth => Body::ClusterHealth(cluster_health(ctx)),

@@ -8,6 +8,7 @@ use super::*;
 use tumen_model::acl::AclRead;
 use tumen_model::acl::identity::{IntroductionRequest, TokenRequest};
 use tumen_model::acl::permit::{AgentRight, PermitScope};
+use tumen_model::catalog::CatalogQuery;
 use tumen_model::event::EventFilter;
 use tumen_model::job::connect::{CertificateRequest, MeshService};
 use tumen_model::scheduling::why::Subject;
@@ -115,6 +116,7 @@ async fn every_typed_read_gets_the_body_that_it_expects() {
     reader.check(read::deployment(deployment)).await;
     reader.check(read::deployment_allocs(deployment)).await;
     reader.check(read::services(None)).await;
+    reader.check(read::catalog(CatalogQuery::all())).await;
     reader
         .check(read::service(Namespace::default(), name()))
         .await;

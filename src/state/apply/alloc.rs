@@ -4,6 +4,7 @@ use super::{ApplyResult, Txn};
 use crate::command::{ChangeError, ChangeResult};
 use crate::key::Key;
 use crate::tables::service::ServiceKey;
+use tumen_model::catalog::folded;
 use tumen_model::failpoints::Failpoint;
 use tumen_model::operation::{DeleteService, SetServices};
 use tumen_model::{
@@ -171,6 +172,7 @@ impl Txn<'_> {
         };
         self.touch(Key::JobServices(job));
         self.touch(Key::AllocServices(service.alloc_id));
+        self.touch(Key::ServiceName(folded(&service.name)));
         self.touch(Key::Service(
             service.namespace.clone(),
             service.name.clone(),

@@ -185,6 +185,7 @@ impl Txn<'_> {
     fn is_unused(&self, key: &Key) -> bool {
         match key {
             Key::Service(namespace, name) => !self.t.services.has_name(namespace, name),
+            Key::ServiceName(_) => true,
             Key::Variable(namespace, path) => {
                 let key = (namespace.clone(), path.clone());
                 self.t.variables.get(&key).is_none()

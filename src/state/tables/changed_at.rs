@@ -65,9 +65,11 @@ impl<'a> From<&'a Key> for Place<'a> {
             Key::EvalAllocs(id) => Self::Eval(*id, 1),
             Key::Deployment(id) => Self::Deployment(*id, 0),
             Key::DeploymentAllocs(id) => Self::Deployment(*id, 1),
-            Key::Table(_) | Key::Service(..) | Key::Variable(..) | Key::VariableDir(..) => {
-                Self::Other
-            }
+            Key::Table(_)
+            | Key::Service(..)
+            | Key::ServiceName(_)
+            | Key::Variable(..)
+            | Key::VariableDir(..) => Self::Other,
         }
     }
 }

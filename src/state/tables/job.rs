@@ -184,6 +184,16 @@ impl Jobs {
         self.rows.iter().map(|(key, Row(row))| (key, row))
     }
 
+    /// The newest version of each job of a namespace.
+    pub fn of_namespace<'a>(
+        &'a self,
+        namespace: &'a tumen_model::Namespace,
+    ) -> impl Iterator<Item = &'a Arc<Job>> {
+        let rows = self.rows.range(JobKey::new(namespace.clone(), "")..);
+        rows.take_while(move |(key, _)| key.namespace == *namespace)
+            .filter_map(|(_, Row(row))| row.versions.first())
+    }
+
     /// The jobs whose row is another one than in `old`, and those that are missing in one of the
     /// tables.
     pub fn changed_since<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = &'a JobKey> {

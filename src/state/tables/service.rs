@@ -3,6 +3,7 @@
 use imbl::{OrdMap, OrdSet};
 
 use super::{link, unlink};
+use tumen_model::catalog::folded;
 use tumen_model::{AllocId, JobKey, Namespace, ServiceRegistration};
 
 /// Namespace and id of a registration.
@@ -14,6 +15,7 @@ pub(crate) struct Services {
     rows: OrdMap<ServiceKey, ServiceRegistration>,
     by_alloc: OrdMap<AllocId, OrdSet<ServiceKey>>,
     by_name: OrdMap<(Namespace, String), OrdSet<ServiceKey>>,
+    by_folded_name: OrdMap<String, OrdSet<ServiceKey>>,
     by_job: OrdMap<JobKey, OrdSet<ServiceKey>>,
 }
 
@@ -39,6 +41,7 @@ impl Services {
         link(&mut self.by_alloc, row.alloc_id, key.clone());
         let name = (row.namespace.clone(), row.name.clone());
         link(&mut self.by_name, name, key.clone());
+        link(&mut self.by_folded_name, folded(&row.name), key.clone());
         link(&mut self.by_job, job_of(&row), key.clone());
         self.rows.insert(key, row);
     }
@@ -48,6 +51,7 @@ impl Services {
         unlink(&mut self.by_alloc, &old.alloc_id, key);
         let name = (old.namespace.clone(), old.name.clone());
         unlink(&mut self.by_name, &name, key);
+        unlink(&mut self.by_folded_name, &folded(&old.name), key);
         unlink(&mut self.by_job, &job_of(&old), key);
         Some(old)
     }
@@ -69,6 +73,11 @@ impl Services {
     pub fn has_name(&self, namespace: &Namespace, name: &str) -> bool {
         let key = (namespace.clone(), name.to_string());
         self.by_name.contains_key(&key)
+    }
+
+    /// Those of all namespaces with any spelling of a name.
+    pub fn called(&self, name: &str) -> Vec<ServiceRegistration> {
+        self.listed(self.by_folded_name.get(&folded(name)))
     }
 
     pub fn named(&self, namespace: &Namespace, name: &str) -> Vec<ServiceRegistration> {

@@ -6,6 +6,7 @@ use super::arguments::{list, optional, text, texts};
 use super::{Scope, Table, nomad};
 use crate::data::{Data, Dependency, Instance, NodeInfo};
 use tumen_gotemplate::Value;
+use tumen_model::catalog::{self, CatalogQuery};
 use tumen_model::job::secret::{NoVariable, variable_path};
 use tumen_model::variable::check_path;
 
@@ -50,10 +51,11 @@ pub(super) const TABLE: Table = &[
         if !datacenter.is_empty() && scope.env("NOMAD_DC").is_none_or(|own| own != datacenter) {
             return Err("services of another datacenter cannot be listed".to_string());
         }
-        Ok(nomad::all_services(
-            scope,
-            scope.context.namespace.to_string(),
-        ))
+        let list = Dependency::Catalog(CatalogQuery {
+            name: None,
+            scope: catalog::Scope::From(scope.context.namespace.into()),
+        });
+        Ok(nomad::all_services(scope, &list))
     }),
     ("tree", |scope, arguments| {
         pairs(scope, arguments, true, false)
@@ -287,7 +289,7 @@ fn service(scope: &Scope<'_>, arguments: &[Value]) -> Result<Value, String> {
     }
     let (query, near) = query.split_once('~').unwrap_or((query, ""));
     let (query, datacenter) = query.split_once('@').unwrap_or((query, ""));
-    let (name, namespace) = nomad::name_and_namespace(scope, query)?;
+    let (name, namespace) = nomad::name_and_parameter(scope, query)?;
     let (tag, name) = match name.rsplit_once('.') {
         Some((tag, name)) => (Some(tag), name),
         None => (None, name),
@@ -295,13 +297,22 @@ fn service(scope: &Scope<'_>, arguments: &[Value]) -> Result<Value, String> {
     if name.is_empty() {
         return Ok(Value::list(Vec::new()));
     }
-    let name = name.to_string();
-    let data = scope.read(&Dependency::Service { namespace, name });
+    let namespaces = match namespace {
+        Some(named) => catalog::Scope::Only(named.into()),
+        None => catalog::Scope::From(scope.context.namespace.into()),
+    };
+    let data = scope.read(&Dependency::Catalog(CatalogQuery::named(name, namespaces)));
+    let has = |instance: &Instance, tag: &str| {
+        instance
+            .tags
+            .iter()
+            .any(|own| own.eq_ignore_ascii_case(tag))
+    };
     let accepts = |instance: &&Instance| {
         let status = statuses.contains("any") || statuses.contains(instance.status.as_str());
         status
-            && (datacenter.is_empty() || datacenter == instance.datacenter)
-            && tag.is_none_or(|tag| instance.tags.iter().any(|own| own == tag))
+            && (datacenter.is_empty() || datacenter.eq_ignore_ascii_case(&instance.datacenter))
+            && tag.is_none_or(|tag| has(instance, tag))
     };
     let mut found: Vec<&Instance> = match data.as_deref() {
         Some(Data::Service(found)) => found.iter().filter(accepts).collect(),

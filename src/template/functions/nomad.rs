@@ -126,25 +126,34 @@ fn list(scope: &Scope<'_>, arguments: &[Value], needed: bool) -> Result<Value, S
     Ok(found.iter().map(metadata).collect())
 }
 
+/// [`name_and_parameter`] with the task's namespace as the default.
+fn name_and_namespace<'t>(scope: &Scope<'_>, text: &'t str) -> Result<(&'t str, String), String> {
+    let (name, namespace) = name_and_parameter(scope, text)?;
+    Ok((
+        name,
+        namespace.unwrap_or(scope.context.namespace).to_string(),
+    ))
+}
+
 /// Splits `name?ns=namespace@region` and the like; returns the name and the namespace.
-pub(super) fn name_and_namespace<'t>(
+pub(super) fn name_and_parameter<'t>(
     scope: &Scope<'_>,
     text: &'t str,
-) -> Result<(&'t str, String), String> {
+) -> Result<(&'t str, Option<&'t str>), String> {
     let (query, region) = text.split_once('@').unwrap_or((text, ""));
     scope.check_region(region)?;
     let (name, parameters) = query.split_once('?').unwrap_or((query, ""));
-    let mut namespace = scope.context.namespace;
+    let mut namespace = None;
     for parameter in parameters
         .split('&')
         .filter(|parameter| !parameter.is_empty())
     {
         match parameter.split_once('=') {
-            Some(("ns", value)) => namespace = value,
+            Some(("ns", value)) => namespace = Some(value),
             _ => return Err(format!("the parameter {parameter:?} is not supported")),
         }
     }
-    Ok((name, namespace.to_string()))
+    Ok((name, namespace))
 }
 
 /// `nomadService "tag.name"`, or `nomadService 2 "key" "name"`, which chooses two instances.
@@ -205,12 +214,12 @@ fn services(scope: &Scope<'_>, arguments: &[Value]) -> Result<Value, String> {
             "lists all services; for one, write nomadService {name:?}"
         ));
     }
-    Ok(all_services(scope, namespace))
+    Ok(all_services(scope, &Dependency::Services { namespace }))
 }
 
 /// All services, with their tags.
-pub(super) fn all_services(scope: &Scope<'_>, namespace: String) -> Value {
-    let data = scope.read(&Dependency::Services { namespace });
+pub(super) fn all_services(scope: &Scope<'_>, list: &Dependency) -> Value {
+    let data = scope.read(list);
     let found = match data.as_deref() {
         Some(Data::Services(found)) => &found[..],
         _ => &[],

@@ -23,6 +23,12 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
         ),
     ),
     (
+        "recursors",
+        Supported(
+            "The DNS servers, as `IP` or `IP:PORT`, that a client's name server asks for names outside of the cluster. Default: those of `/etc/resolv.conf` at port 53, and none at other ports. Nomad does not have it.",
+        ),
+    ),
+    (
         "certificate_ttl",
         Supported(
             "How long the certificates are valid that a server of a secure cluster issues. They are renewed after two thirds of this time. Default `2160h`.",

@@ -299,6 +299,26 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
         "plugin.*",
         Warned("there is no such driver: jobs that need it are refused"),
     ),
+    (
+        "consul.server_service_name",
+        Supported("On servers: the name of their service in the catalog. Default `nomad`."),
+    ),
+    (
+        "consul.client_service_name",
+        Supported(
+            "On servers: the name of the clients' service in the catalog. Default `nomad-client`.",
+        ),
+    ),
+    (
+        "consul.auto_advertise",
+        Supported(
+            "Whether the agent is in the catalog. Give all servers the same value. Default `true`.",
+        ),
+    ),
+    (
+        "consul.tags",
+        Supported("Further tags of the agent in the catalog. Give all servers the same ones."),
+    ),
     ("consul.*", NO_CONSUL),
     (
         "vault.enabled",

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use tumen_drivers::task_env::TaskEnv;
 use tumen_model::Allocation;
+use tumen_model::catalog::{CatalogQuery, Scope};
 use tumen_model::job::{LifecycleHook, Task};
 use tumen_template::{Data, Dependency};
 
@@ -29,9 +30,17 @@ impl OwnServices {
         let group = group.filter(|_| hook != Some(LifecycleHook::Poststop));
         let services = group.into_iter().flat_map(|group| &group.services);
         let services = services.filter(|service| service.task.is_none());
-        let services = services.map(|service| Dependency::Service {
-            namespace: alloc.namespace.to_string(),
-            name: env.interpolate(&service.name),
+        let services = services.flat_map(|service| {
+            let (name, namespace) = (env.interpolate(&service.name), &alloc.namespace);
+            let in_catalog = |scope| Dependency::Catalog(CatalogQuery::named(&name, scope));
+            [
+                in_catalog(Scope::From(namespace.clone())),
+                in_catalog(Scope::Only(namespace.clone())),
+                Dependency::Service {
+                    namespace: namespace.to_string(),
+                    name,
+                },
+            ]
         });
         Self {
             alloc: alloc.id.to_string(),

@@ -13,11 +13,12 @@ use crate::task::vault::{Vault, VaultSession};
 use tumen_env::{Env, TaskSet, tls};
 use tumen_model::acl::access::TaskCaller;
 use tumen_model::acl::identity::TokenRequest;
+use tumen_model::catalog::{CatalogQuery, folded};
 use tumen_model::failpoints::Failpoint;
 use tumen_model::job::connect::{CertificateRequest, PROXY_SUFFIX, ProxyIdentity};
 use tumen_model::{AllocId, Caller, Index, Node, ServiceRegistration, Timestamp, VariableMeta};
 use tumen_rpc::AclStatus;
-use tumen_rpc::api::{Api, ApiError, Query, Read, Reply, read};
+use tumen_rpc::api::{Api, ApiError, Query, Read, Reply, catalog, read};
 use tumen_rpc::watch_cache::{Source, WatchCache, Watched};
 use tumen_template::{Data, Dependency, Instance, NodeInfo, ServiceSummary, Variable};
 
@@ -238,7 +239,7 @@ fn seconds(time: Timestamp) -> Index {
 async fn read_value(
     api: &dyn Api,
     key: &Dependency,
-    query: impl FnOnce(Read) -> Query,
+    query: impl Fn(Read) -> Query,
 ) -> Result<Option<Reply<Data>>, ApiError> {
     let all = |namespace: &str| (namespace != "*").then(|| namespace.into());
     Ok(Some(match key {
@@ -263,7 +264,15 @@ async fn read_value(
         }
         Dependency::Services { namespace } => {
             let reply = read::services(all(namespace)).send(api, query).await?;
-            reply.map(|found| Data::Services(summaries(found)))
+            let key = |one: &ServiceRegistration| (one.namespace.clone(), one.name.clone());
+            reply.map(|found| Data::Services(summaries(found, key)))
+        }
+        Dependency::Catalog(asked) => {
+            let reply = catalog::read(api, asked, query).await?;
+            reply.map(|found| match asked.name {
+                Some(_) => Data::Service(found.instances.into_iter().map(instance).collect()),
+                None => Data::Services(summaries(found.instances, |one| folded(&one.name))),
+            })
         }
         Dependency::Nodes => {
             let reply = read::nodes().send(api, query).await?;
@@ -297,8 +306,11 @@ pub(super) fn nomad_name(key: &Dependency) -> String {
         Dependency::Variables { namespace, prefix } => {
             format!("nomad.var.list({prefix}@{namespace}.global)")
         }
-        Dependency::Service { name, .. } => format!("nomad.service({name})"),
-        Dependency::Services { .. } => "nomad.services".to_string(),
+        Dependency::Service { name, .. }
+        | Dependency::Catalog(CatalogQuery {
+            name: Some(name), ..
+        }) => format!("nomad.service({name})"),
+        Dependency::Services { .. } | Dependency::Catalog(_) => "nomad.services".to_string(),
         Dependency::Nodes => "catalog.nodes".to_string(),
         Dependency::File { path } => format!("file({path})"),
         Dependency::Token { identity, .. } => format!("identity({identity})"),
@@ -332,18 +344,22 @@ fn variable(of: &VariableMeta) -> Variable {
     }
 }
 
-fn summaries(services: Vec<ServiceRegistration>) -> Vec<ServiceSummary> {
-    let mut tags: BTreeMap<(String, String), BTreeSet<String>> = BTreeMap::new();
-    for service in services {
-        let name = (service.namespace.to_string(), service.name);
-        tags.entry(name).or_default().extend(service.tags);
+/// One summary for all instances with the same `key`.
+fn summaries<K: Ord>(
+    services: Vec<ServiceRegistration>,
+    key: impl Fn(&ServiceRegistration) -> K,
+) -> Vec<ServiceSummary> {
+    let mut all = BTreeMap::new();
+    for one in services {
+        let first = (one.name.clone(), one.namespace.to_string(), BTreeSet::new());
+        all.entry(key(&one)).or_insert(first).2.extend(one.tags);
     }
-    let summary = |((namespace, name), tags): (_, BTreeSet<String>)| ServiceSummary {
+    let summary = |(name, namespace, tags): (_, _, BTreeSet<String>)| ServiceSummary {
         name,
         namespace,
         tags: tags.into_iter().collect(),
     };
-    tags.into_iter().map(summary).collect()
+    all.into_values().map(summary).collect()
 }
 
 fn instance(of: ServiceRegistration) -> Instance {
