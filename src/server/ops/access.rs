@@ -135,7 +135,7 @@ fn of_read(view: &Snapshot, query: &Query) -> Access {
         }
         | Read::Service { namespace, .. } => Access::Services(namespace.clone()),
         Read::Catalog(query) => match query.scope.namespace() {
-            Some(namespace) => Access::Services(namespace.clone()),
+            Some(namespace) => Access::Services(super::catalog::spelled(view, namespace)),
             None => Access::SignedIn,
         },
         Read::Nodes | Read::Node(_) | Read::NodeAllocs(_) => match &query.purpose {

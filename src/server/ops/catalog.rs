@@ -116,7 +116,7 @@ fn declared(view: &Snapshot, namespace: &Namespace) -> BTreeSet<String> {
 }
 
 /// The namespace that is spelled exactly like `named`, or else with other capitals.
-fn spelled(view: &Snapshot, named: &Namespace) -> Namespace {
+pub(super) fn spelled(view: &Snapshot, named: &Namespace) -> Namespace {
     if view.namespace(named).is_some() {
         return named.clone();
     }

@@ -2,6 +2,7 @@
 
 mod admission;
 mod at_rest;
+mod catalog;
 mod nodes;
 mod provider;
 mod sign_in;

@@ -153,3 +153,78 @@ impl ServerWatch {
             .ok();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use tumen_env::Env;
+    use tumen_model::testing::{node, uuid};
+    use tumen_model::{MemberRecord, ServerRole, ServiceHealth};
+
+    /// Servers with the names and addresses of the nodes 1, 2, and so on.
+    fn members(statuses: &[MemberStatus]) -> Members {
+        let member = |(number, status): (u128, &MemberStatus)| {
+            let node = node(number);
+            let record = MemberRecord {
+                id: uuid(number + 10),
+                name: node.name,
+                region: "global".to_string(),
+                datacenter: node.datacenter,
+                server: Some(ServerRole {
+                    expect: 3,
+                    cluster: None,
+                }),
+                client: false,
+                http_addr: node.http_addr,
+                rpc_addr: node.rpc_addr,
+                serf_addr: ([127, 0, 0, 1], 4648).into(),
+                build: String::new(),
+                revision: String::new(),
+                protocol: (1, 1),
+                version: 0,
+            };
+            let status = *status;
+            (record.id, Member { record, status })
+        };
+        (1..).zip(statuses).map(member).collect()
+    }
+
+    #[test]
+    fn only_servers_that_are_alive_are_healthy() {
+        use MemberStatus::{Alive, Failed, Left};
+        let agents = Agents {
+            clients: vec![Arc::new(node(1))],
+            servers: servers(&members(&[Alive, Failed, Left])),
+            of_servers: Advertising::default(),
+        };
+        let names = AgentNames::default();
+        let all: Vec<_> = agents
+            .instances(&names)
+            .filter(|i| i.name == "nomad")
+            .collect();
+        let shown = |i: &ServiceRegistration| (i.node_id.0, i.tags.concat(), i.port, i.health);
+        let expected = [(1, ServiceHealth::Passing), (12, ServiceHealth::Critical)];
+        let expected = expected.into_iter().flat_map(|(id, health)| {
+            let ports = [("http", 4646), ("rpc", 4647), ("serf", 4648)];
+            ports.map(|(tag, port)| (uuid(id), tag.to_string(), port, health))
+        });
+        assert_eq!(
+            all.iter().map(shown).collect::<Vec<_>>(),
+            expected.collect::<Vec<_>>()
+        );
+        assert_eq!(agents.nodes().len(), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_server_ends_the_wait() {
+        let (env, alive) = (Env::sim(1), members(&[MemberStatus::Alive]));
+        let (gossip, known) = watch::channel(alive.clone());
+        let mut watch = ServerWatch(Some((known, servers(&alive))));
+        gossip.send_replace(alive);
+        assert!(watch.may_have_changed(&*env.clock).now_or_never().is_none());
+        gossip.send_replace(members(&[MemberStatus::Failed]));
+        assert!(watch.may_have_changed(&*env.clock).now_or_never().is_some());
+    }
+}
