@@ -38,6 +38,8 @@ pub(super) fn start(
         members: Arc::new(move || agent.members()),
         task_namespaces: Arc::new(move |address| tasks_of.namespace_at(address)),
         own: Arc::default(),
+        address: config.advertise.rpc.ip(),
+        recursors: config.recursors.as_slice().into(),
     };
     let run = server.run(addr, gateways, tasks);
     Some(Subsystem::start("dns", token, process, run))

@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use tumen_env::{Env, TaskSet, timeout};
+use tumen_model::catalog::{CatalogQuery, Scope};
 use tumen_model::failpoints::Failpoint;
 use tumen_model::{Index, Namespace, ServiceRegistration};
-use tumen_rpc::api::{Api, Query, read};
+use tumen_rpc::api::{Api, Query, catalog};
 use tumen_rpc::watch_cache::{Source, WatchCache, Watched};
 
 /// How long one read waits for a change.
@@ -31,12 +32,12 @@ type Instances = Arc<[ServiceRegistration]>;
 /// The services that somebody asked for in the last minutes.
 pub struct Catalog {
     env: Env,
-    cache: WatchCache<ServiceName, Instances>,
-    watched: Mutex<BTreeMap<ServiceName, Used>>,
+    cache: WatchCache<CatalogQuery, Instances>,
+    watched: Mutex<BTreeMap<CatalogQuery, Used>>,
 }
 
 struct Used {
-    instances: Watched<ServiceName, Instances>,
+    instances: Watched<CatalogQuery, Instances>,
     last: Instant,
 }
 
@@ -51,9 +52,15 @@ impl Catalog {
         }
     }
 
+    /// [`find`](Self::find) for a service of one namespace.
+    pub async fn instances(&self, (namespace, name): ServiceName) -> Option<Instances> {
+        self.find(CatalogQuery::named(&name, Scope::Only(namespace)))
+            .await
+    }
+
     /// The instances of a service, also unhealthy ones. `None`: no server has answered yet. After the
     /// first answer, the last one counts while no server can be reached.
-    pub async fn instances(&self, service: ServiceName) -> Option<Instances> {
+    pub async fn find(&self, service: CatalogQuery) -> Option<Instances> {
         let mut instances = self.watch(service);
         if let Some(known) = &*instances.borrow() {
             return Some(known.clone());
@@ -63,7 +70,7 @@ impl Catalog {
         found.ok()?.ok()?.clone()
     }
 
-    fn watch(&self, service: ServiceName) -> tokio::sync::watch::Receiver<Option<Instances>> {
+    fn watch(&self, service: CatalogQuery) -> tokio::sync::watch::Receiver<Option<Instances>> {
         let now = self.env.clock.now();
         let mut watched = self.watched.lock();
         if let Some(used) = watched.get_mut(&service) {
@@ -92,10 +99,10 @@ impl Catalog {
 
 struct Servers(Arc<dyn Api>);
 
-impl Source<ServiceName, Instances> for Servers {
+impl Source<CatalogQuery, Instances> for Servers {
     fn read<'a>(
         &'a self,
-        (namespace, name): &'a ServiceName,
+        service: &'a CatalogQuery,
         min_index: Index,
     ) -> BoxFuture<'a, Option<(Index, Instances)>> {
         async move {
@@ -103,8 +110,7 @@ impl Source<ServiceName, Instances> for Servers {
                 std::future::pending::<()>().await;
             }
             let send = |stale| {
-                let read = read::service(namespace.clone(), name.clone());
-                read.send(&*self.0, move |read| Query {
+                catalog::read(&*self.0, service, move |read| Query {
                     stale,
                     min_index,
                     wait: READ_WAIT,
@@ -118,10 +124,10 @@ impl Source<ServiceName, Instances> for Servers {
                 response = send(true).await;
             }
             match response {
-                Ok(response) => Some((response.index, response.value.into())),
+                Ok(response) => Some((response.index, response.value.instances.into())),
                 Err(error) => {
                     tracing::debug!(
-                        target: "dns", service = %name, %namespace, %error,
+                        target: "dns", ?service, %error,
                         "could not read a service from the servers"
                     );
                     None
@@ -167,6 +173,8 @@ pub(super) mod testing {
         services: tokio::sync::watch::Sender<(Index, Vec<ServiceRegistration>)>,
         /// How often each service was read.
         pub reads: Mutex<BTreeMap<String, usize>>,
+        /// Whether they are too old to know [`Read::Catalog`].
+        pub are_old: std::sync::atomic::AtomicBool,
         pub unreachable: std::sync::atomic::AtomicBool,
         namespaces: tokio::sync::watch::Sender<(Index, Option<Namespaces>)>,
     }
@@ -201,9 +209,16 @@ pub(super) mod testing {
 
     impl Api for FakeServers {
         fn read(&self, query: Query) -> BoxFuture<'_, Result<QueryResponse, ApiError>> {
+            let is_catalog = matches!(query.read, Read::Catalog(_));
             let wanted = match query.read {
+                Read::Catalog(_) if self.are_old.load(std::sync::atomic::Ordering::Relaxed) => {
+                    let error = ApiError::BadRequest("it runs an older version".to_string());
+                    return std::future::ready(Err(error)).boxed();
+                }
+                // Other namespaces are a matter of the real servers.
+                Read::Catalog(asked) => asked.scope.namespace().cloned().zip(asked.name),
                 Read::Service { namespace, name } => Some((namespace, name)),
-                Read::Services { namespace: None } => None,
+                Read::Services { .. } => None,
                 Read::Namespaces => return self.read_namespaces(query.min_index).boxed(),
                 other => panic!("unexpected read: {other:?}"),
             };
@@ -220,14 +235,20 @@ pub(super) mod testing {
                 let is_named = |s: &ServiceRegistration| {
                     let wanted = wanted.as_ref();
                     wanted.is_none_or(|(namespace, name)| {
-                        s.namespace == *namespace && s.name == *name
+                        s.namespace == *namespace && s.name.eq_ignore_ascii_case(name)
                     })
                 };
+                let instances = all.into_iter().filter(is_named).collect();
                 Ok(QueryResponse {
                     index,
                     known_leader: true,
                     last_contact: Duration::ZERO,
-                    body: Body::Services(all.into_iter().filter(is_named).collect()),
+                    body: if is_catalog {
+                        let nodes = Vec::new();
+                        Body::Catalog(tumen_model::catalog::Listing { instances, nodes })
+                    } else {
+                        Body::Services(instances)
+                    },
                 })
             }
             .boxed()
@@ -248,8 +269,8 @@ mod tests {
     use super::testing::{FakeServers, instance};
     use super::*;
 
-    fn named(name: &str) -> ServiceName {
-        ("default".into(), name.to_string())
+    fn named(name: &str) -> CatalogQuery {
+        CatalogQuery::named(name, Scope::From("default".into()))
     }
 
     #[tokio::test(start_paused = true)]
@@ -260,7 +281,7 @@ mod tests {
         let catalog = Catalog::new(&env, servers.clone(), &tasks);
         servers.set(vec![instance("10.0.0.1", 1, "dc1")]);
         for _ in 0..100 {
-            let found = catalog.instances(named("web")).await.unwrap();
+            let found = catalog.find(named("web")).await.unwrap();
             assert_eq!(found.len(), 1);
         }
         assert_eq!(servers.reads.lock()["web"], 2, "one of them waits");
@@ -275,8 +296,8 @@ mod tests {
         // Without servers, the last answer counts, and unknown services have none.
         servers.unreachable.store(true, Ordering::Relaxed);
         servers.set(Vec::new());
-        assert!(catalog.instances(named("web")).await.is_some());
-        assert!(catalog.instances(named("new")).await.is_none());
+        assert!(catalog.find(named("web")).await.is_some());
+        assert!(catalog.find(named("new")).await.is_none());
         tasks.shutdown().await;
     }
 
@@ -288,13 +309,13 @@ mod tests {
         let tasks = TaskSet::new(CancellationToken::new());
         let catalog = Catalog::new(&env, servers, &tasks);
         for number in 0..SERVICES_MAX + 10 {
-            catalog.instances(named(&number.to_string())).await.unwrap();
+            catalog.find(named(&number.to_string())).await.unwrap();
             env.clock.sleep(Duration::from_millis(1)).await;
         }
         assert_eq!(catalog.watched.lock().len(), SERVICES_MAX);
         assert!(!catalog.watched.lock().contains_key(&named("0")));
         env.clock.sleep(KEPT_FOR).await;
-        catalog.instances(named("web")).await.unwrap();
+        catalog.find(named("web")).await.unwrap();
         assert_eq!(catalog.watched.lock().len(), 1);
         tasks.shutdown().await;
     }

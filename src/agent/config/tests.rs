@@ -497,6 +497,21 @@ fn agent_files_written_for_consul_and_vault_are_accepted() {
 }
 
 #[test]
+fn recursors_are_addresses_and_only_servers_name_the_clients() {
+    let client = "data_dir = \"/d\"\nclient { enabled = true }\n";
+    let config = read(&format!(
+        "{client}recursors = [\"192.0.2.1\", \"[2001:db8::1]:5353\"]\n\
+         consul {{ client_service_name = \"workers\" }}"
+    ))
+    .unwrap();
+    let recursors: Vec<_> = config.recursors.iter().map(ToString::to_string).collect();
+    assert_eq!(recursors, ["192.0.2.1:53", "[2001:db8::1]:5353"]);
+    assert!(config.warnings.concat().contains("only counts on servers"));
+    let error = read(&format!("{client}recursors = [\"dns.example\"]")).unwrap_err();
+    assert!(error.to_string().contains("recursors must be"), "{error}");
+}
+
+#[test]
 fn hosts_have_names_and_the_http_api_several_addresses() {
     let config = read(
         "data_dir = \"/d\"\nbind_addr = \"node1\"\nserver { enabled = true }\n\

@@ -1,13 +1,14 @@
-//! Passes requests for other domains to the name servers of this machine.
+//! Passes requests for other domains to other name servers.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 
 use super::PORT;
-use tumen_env::host::name_servers;
+use super::socket::read_framed;
 use tumen_env::{Env, timeout};
 
 /// How long one name server may take. Programs give up after about five seconds.
@@ -15,6 +16,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// The code with which a server says that it cannot answer (SERVFAIL), and that it does not want to
 /// (REFUSED).
 const NOT_ANSWERED: [u8; 2] = [2, 5];
+/// Where systemd-resolved listens.
+const RESOLVED: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 0, 53), Ipv4Addr::new(127, 0, 0, 54)];
 
 /// The transport of a request, which the response takes, too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,18 +26,31 @@ pub(super) enum Transport {
     Tcp,
 }
 
-/// The first response to `request` from a name server that `resolv_conf` lists, but none of `own`:
-/// that would be a loop.
+/// Whether a request that arrived at `own` may arrive again if it is passed to `other`.
+pub(super) fn comes_back(
+    other: SocketAddr,
+    own: SocketAddr,
+    gateways: &BTreeSet<IpAddr>,
+    from: IpAddr,
+) -> bool {
+    let is_covered = own.ip().is_unspecified() && other.ip().is_loopback();
+    let is_itself = other.port() == own.port() && (other.ip() == own.ip() || is_covered);
+    let is_gateway = gateways.contains(&other.ip());
+    // systemd-resolved asks its servers for all names, whatever their `Domains` are.
+    let is_resolved = RESOLVED.iter().any(|ip| other.ip() == *ip);
+    let is_local = (from.is_loopback() || from == own.ip()) && !gateways.contains(&own.ip());
+    is_itself || (other.port() == PORT && (is_gateway || (is_resolved && is_local)))
+}
+
+/// The first response to `request` from one of `others`.
 pub(super) async fn ask_others(
     env: &Env,
-    own: &[IpAddr],
+    others: &[SocketAddr],
     request: &[u8],
     transport: Transport,
 ) -> Option<Vec<u8>> {
-    let listed = env.host.resolv_conf().await;
     let mut last = None;
-    for server in name_servers(&listed).filter(|server| !own.contains(server)) {
-        let server = SocketAddr::new(server, PORT);
+    for &server in others {
         let asked = async {
             match transport {
                 Transport::Udp => ask_by_udp(env, server, request).await,
@@ -76,9 +92,7 @@ async fn ask_by_udp(env: &Env, server: SocketAddr, request: &[u8]) -> io::Result
 async fn ask_by_tcp(env: &Env, server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
     let mut conn = env.net.connect(server, ANSWER_MAX).await?;
     conn.write_all(&framed(request)).await?;
-    let length = conn.read_u16().await?;
-    let mut response = vec![0; usize::from(length)];
-    conn.read_exact(&mut response).await?;
+    let response = read_framed(&mut conn).await?;
     if is_response(&response, request) {
         Ok(response)
     } else {

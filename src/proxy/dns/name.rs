@@ -13,6 +13,10 @@ use tumen_model::Namespace;
 const ZONES: [&str; 2] = ["nomad", "consul"];
 /// The subdomain with the addresses of service instances, which SRV records refer to.
 const ADDRESSES: &str = "addr";
+/// The name of the name server, in each of the domains.
+const SERVER: &str = "ns";
+/// The labels that say what the name before them is.
+const KINDS: [&str; 4] = ["service", "node", ADDRESSES, "virtual"];
 
 /// What a name stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +27,12 @@ pub(super) enum Subject {
     Nothing,
     /// One of the domains itself.
     Zone,
+    /// This name server.
+    NameServer,
+    /// A name that only has others below it, such as `service.consul`, if its datacenter exists.
+    Branch {
+        datacenter: Option<String>,
+    },
     Service {
         name: String,
         filter: Filter,
@@ -51,7 +61,9 @@ struct Scope {
 impl Scope {
     fn parse(labels: &[String]) -> Option<Self> {
         let mut scope = Self::default();
-        if let [datacenter] = labels {
+        if let [datacenter] = labels
+            && !datacenter.eq_ignore_ascii_case("ns")
+        {
             scope.datacenter = Some(datacenter.clone());
             return Some(scope);
         }
@@ -85,7 +97,35 @@ fn in_zone(labels: &[String]) -> Option<Subject> {
     if labels.is_empty() {
         return Some(Subject::Zone);
     }
-    let is = |label: &String, kind: &str| label.eq_ignore_ascii_case(kind);
+    if matches!(labels, [only] if is(only, SERVER)) {
+        return Some(Subject::NameServer);
+    }
+    leaf(labels).or_else(|| branch(labels))
+}
+
+fn is(label: &str, kind: &str) -> bool {
+    label.eq_ignore_ascii_case(kind)
+}
+
+/// What is left of a longer name without its first labels.
+fn branch(labels: &[String]) -> Option<Subject> {
+    let labels = match labels {
+        [tag, rest @ ..] if tag.starts_with('_') => rest,
+        _ => labels,
+    };
+    let scope = match labels {
+        [kind, scope @ ..] if KINDS.iter().any(|own| is(kind, own)) => Scope::parse(scope),
+        [kind, scope @ ..] if ["dc", "ns", "ap"].iter().any(|own| is(kind, own)) => {
+            Scope::parse(scope)
+        }
+        _ => None,
+    };
+    let Scope { datacenter, .. } = scope.or_else(|| Scope::parse(labels))?;
+    Some(Subject::Branch { datacenter })
+}
+
+/// A name that can have addresses.
+fn leaf(labels: &[String]) -> Option<Subject> {
     // `_NAME._TAG`, as in RFC 2782. The tag `tcp` is none.
     if let [name, tag, scope @ ..] = labels
         && let (Some(name), Some(tag)) = (name.strip_prefix('_'), tag.strip_prefix('_'))
@@ -97,10 +137,11 @@ fn in_zone(labels: &[String]) -> Option<Subject> {
         let tag = Some(tag).filter(|tag| !tag.eq_ignore_ascii_case("tcp"));
         return service(name, tag.map(str::to_string), scope);
     }
-    let kinds = ["service", "node", ADDRESSES];
-    let at = labels
-        .iter()
-        .rposition(|label| kinds.iter().any(|kind| is(label, kind)));
+    // Services, namespaces and datacenters may be called like a kind.
+    let at = (1..labels.len()).rev().find(|&at| {
+        let is_kind = KINDS[..3].iter().any(|kind| is(&labels[at], kind));
+        is_kind && Scope::parse(&labels[at + 1..]).is_some()
+    });
     if let (None, [name, kind, scope @ ..]) = (at, labels)
         && is(kind, "virtual")
     {
@@ -111,6 +152,9 @@ fn in_zone(labels: &[String]) -> Option<Subject> {
     let (subject, scope) = (&labels[..at], &labels[at + 1..]);
     let (name, before) = subject.split_last()?;
     if is(&labels[at], "service") {
+        if name.starts_with('_') {
+            return None; // the tag of `_NAME._TAG`
+        }
         let tag = (!before.is_empty()).then(|| before.join("."));
         return service(name, tag, scope);
     }
@@ -155,8 +199,36 @@ pub(super) fn of_address(ip: IpAddr, asked: &Name) -> Option<Name> {
         IpAddr::V4(ip) => format!("{:08x}", u32::from(ip)),
         IpAddr::V6(ip) => format!("{:032x}", u128::from(ip)),
     };
-    let name = Name::from_labels([digits.as_bytes(), ADDRESSES.as_bytes()]).ok()?;
+    in_domain_of(&[&digits, ADDRESSES], asked)
+}
+
+/// The name of the name server, in the domain of `asked`.
+pub(super) fn of_server(asked: &Name) -> Option<Name> {
+    in_domain_of(&[SERVER], asked)
+}
+
+pub(super) fn in_domain_of(labels: &[&str], asked: &Name) -> Option<Name> {
+    let name = Name::from_labels(labels.iter().map(|label| label.as_bytes())).ok()?;
     name.append_domain(&asked.trim_to(1)).ok()
+}
+
+pub(super) fn of_node(name: &str, datacenter: &str) -> Option<Name> {
+    let labels = name.split('.').chain(["node", datacenter, "consul"]);
+    Name::from_labels(labels.map(str::as_bytes)).ok()
+}
+
+/// The name that a service has as its address.
+pub(super) fn of_host(address: &str) -> Option<Name> {
+    let name = Name::from_ascii(address).or_else(|_| Name::from_utf8(address));
+    let mut name = name.ok().filter(|name| name.num_labels() > 0)?;
+    name.set_fqdn(true);
+    Some(name)
+}
+
+/// The address that a name below `in-addr.arpa` or `ip6.arpa` stands for.
+pub(super) fn reversed(name: &Name) -> Option<IpAddr> {
+    let range = name.parse_arpa_name().ok()?;
+    (range.prefix_len() == range.max_prefix_len()).then(|| range.addr())
 }
 
 #[cfg(test)]
@@ -197,6 +269,7 @@ mod tests {
                 "_db._main.service.dc1.consul.",
                 service("db", "main", "dc1", ""),
             ),
+            ("db.service.node.ns.consul.", service("db", "", "", "node")),
             ("service.service.consul.", service("service", "", "", "")),
         ] {
             assert_eq!(parsed(name), expected, "{name}");
@@ -206,8 +279,7 @@ mod tests {
     #[test]
     fn other_names_are_refused_or_belong_to_others() {
         for name in [
-            "db.consul.",
-            "service.consul.",
+            "db.dc1.consul.",
             "db.service.a.b.consul.",
             "db.service.other.ap.consul.",
             "db.service.eu.peer.consul.",
@@ -221,6 +293,33 @@ mod tests {
             assert_eq!(parsed(name), Subject::Foreign, "{name}");
         }
         assert_eq!(parsed("consul."), Subject::Zone);
+    }
+
+    /// RFC 8020: a resolver takes NXDOMAIN for all names below, too.
+    #[test]
+    fn all_names_above_a_name_can_exist() {
+        for name in [
+            "a.db.service.prod.ns.default.ap.dc1.dc.consul.",
+            "db.service.dc1.dc.prod.ns.consul.",
+            "_db._tcp.service.dc1.nomad.",
+            "_db._main.dc1.consul.",
+            "_db._tcp.consul.",
+            "db.virtual.prod.ns.consul.",
+            "a.node.dc1.consul.",
+            "7f000001.addr.dc1.consul.",
+        ] {
+            let name = Name::from_ascii(name).unwrap();
+            for labels in 1..=usize::from(name.num_labels()) {
+                let above = name.trim_to(labels);
+                match parse(&above) {
+                    Subject::Nothing | Subject::Foreign => panic!("{above}"),
+                    Subject::Branch {
+                        datacenter: Some(needed),
+                    } => assert_eq!(needed, "dc1", "{above}"),
+                    _ => {}
+                }
+            }
+        }
     }
 
     #[test]

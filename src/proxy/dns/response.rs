@@ -2,10 +2,11 @@
 //!
 //! Pure.
 
-use std::net::{IpAddr, SocketAddr};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use hickory_proto::op::{Edns, Message, Metadata, ResponseCode};
-use hickory_proto::rr::rdata::{A, AAAA, SOA, SRV};
+use hickory_proto::rr::rdata::{A, AAAA, CNAME, NS, PTR, SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 
 use super::name;
@@ -27,39 +28,96 @@ pub(super) enum Missing {
     Server,
     /// Only queries are understood.
     Operation,
+    /// Only version 0 of EDNS is understood.
+    Version,
+    /// This server does not answer such a request.
+    Refused,
 }
 
-/// The response to `request` for a name with these addresses, which are not empty.
-pub(super) fn found(request: &Message, addresses: &[SocketAddr]) -> Message {
+/// Where an instance is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Host {
+    Ip(IpAddr),
+    Name(Name),
+}
+
+impl Host {
+    pub(super) fn name(&self) -> Option<&Name> {
+        match self {
+            Self::Ip(_) => None,
+            Self::Name(name) => Some(name),
+        }
+    }
+}
+
+/// What a name that exists has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Found {
+    /// It is one of the domains, whose name server has this address.
+    Zone(IpAddr),
+    /// Each alias leads to the next, and the last one has the addresses.
+    Hosts {
+        aliases: Vec<Name>,
+        addresses: Vec<IpAddr>,
+    },
+    /// With their ports.
+    Instances(Vec<(Host, u16)>),
+    /// The names of an address.
+    Pointers(Vec<Name>),
+}
+
+/// The response to `request` for a name that exists.
+pub(super) fn found(request: &Message, found: &Found) -> Message {
     let Some(query) = request.queries.first() else {
         return missing(request, Missing::Operation);
     };
     let (asked, kind) = (query.name(), query.query_type());
+    let is_wanted = |record: &Record| kind == RecordType::ANY || kind == record.record_type();
+    let own = |data| Record::from_rdata(asked.clone(), TTL, data);
     let mut response = new(request, ResponseCode::NoError);
-    if kind == RecordType::SRV {
-        for address in addresses {
-            let Some(target) = name::of_address(address.ip(), asked) else {
-                continue;
-            };
-            let data = SRV::new(1, 1, address.port(), target.clone());
-            let instance = Record::from_rdata(asked.clone(), TTL, RData::SRV(data));
-            response.add_answer(instance);
-            response.add_additional(record(&target, address.ip()));
+    let (answers, additionals) = (&mut response.answers, &mut response.additionals);
+    match found {
+        Found::Zone(address) => {
+            answers.extend(soa(asked).filter(is_wanted));
+            if let (RecordType::NS | RecordType::ANY, Some(server)) = (kind, name::of_server(asked))
+            {
+                additionals.push(record(&server, *address));
+                answers.push(own(RData::NS(NS(server))));
+            }
         }
-        return response;
-    }
-    let mut seen = Vec::new();
-    for ip in addresses.iter().map(SocketAddr::ip) {
-        let wanted = match kind {
-            RecordType::A => ip.is_ipv4(),
-            RecordType::AAAA => ip.is_ipv6(),
-            RecordType::ANY => true,
-            _ => false,
-        };
-        // Instances on one node share an address.
-        if wanted && !seen.contains(&ip) {
-            seen.push(ip);
-            response.add_answer(record(asked, ip));
+        Found::Hosts { aliases, addresses } => {
+            let mut owner = asked;
+            for alias in aliases {
+                let data = RData::CNAME(CNAME(alias.clone()));
+                answers.push(Record::from_rdata(owner.clone(), TTL, data));
+                owner = alias;
+            }
+            // Instances on one node share an address.
+            let mut seen = BTreeSet::new();
+            let addresses = addresses.iter().filter(|ip| seen.insert(**ip));
+            answers.extend(addresses.map(|ip| record(owner, *ip)).filter(is_wanted));
+        }
+        Found::Instances(instances) => {
+            let (mut listed, mut explained) = (BTreeSet::new(), BTreeSet::new());
+            for (host, port) in instances {
+                let target = match host {
+                    Host::Ip(ip) => name::of_address(*ip, asked),
+                    Host::Name(name) => Some(name.clone()),
+                };
+                let is_new = |target: &Name| listed.insert((target.clone(), *port));
+                let Some(target) = target.filter(is_new) else {
+                    continue;
+                };
+                if let Host::Ip(ip) = host
+                    && explained.insert(*ip)
+                {
+                    additionals.push(record(&target, *ip));
+                }
+                answers.push(own(RData::SRV(SRV::new(1, 1, *port, target))));
+            }
+        }
+        Found::Pointers(names) => {
+            answers.extend(names.iter().map(|name| own(RData::PTR(PTR(name.clone())))));
         }
     }
     if response.answers.is_empty() {
@@ -75,27 +133,35 @@ pub(super) fn missing(request: &Message, what: Missing) -> Message {
         Missing::Name => ResponseCode::NXDomain,
         Missing::Server => ResponseCode::ServFail,
         Missing::Operation => ResponseCode::NotImp,
+        Missing::Version => ResponseCode::BADVERS,
+        Missing::Refused => ResponseCode::Refused,
     };
     let mut response = new(request, code);
     if let (Missing::Records | Missing::Name, Some(query)) = (what, request.queries.first()) {
-        // It says that nobody may remember this.
-        let zone = query.name().trim_to(1);
-        let soa = SOA::new(zone.clone(), zone.clone(), 1, 3600, 600, 86400, TTL);
-        response.add_authority(Record::from_rdata(zone, TTL, RData::SOA(soa)));
+        // It says that nobody may remember this (RFC 2308).
+        response.authorities.extend(soa(query.name()));
     }
     response
+}
+
+/// The start of the domain of `asked`.
+fn soa(asked: &Name) -> Option<Record> {
+    let mailbox = name::in_domain_of(&["hostmaster"], asked)?;
+    let soa = SOA::new(name::of_server(asked)?, mailbox, 1, 3600, 600, 86400, TTL);
+    Some(Record::from_rdata(asked.trim_to(1), TTL, RData::SOA(soa)))
 }
 
 fn new(request: &Message, code: ResponseCode) -> Message {
     let mut response = Message::response(request.id, request.op_code);
     response.metadata = Metadata::response_from_request(&request.metadata);
-    response.metadata.authoritative = code != ResponseCode::ServFail;
-    response.metadata.recursion_available = true;
+    response.metadata.authoritative =
+        matches!(code, ResponseCode::NoError | ResponseCode::NXDomain);
     response.metadata.response_code = code;
     response.queries.clone_from(&request.queries);
-    if request.edns.is_some() {
+    if let Some(asked) = &request.edns {
         let mut edns = Edns::new();
         edns.set_max_payload(UDP_MAX);
+        edns.set_dnssec_ok(asked.flags().dnssec_ok); // RFC 3225
         response.set_edns(edns);
     }
     response
@@ -125,7 +191,7 @@ pub(super) fn encode_for_udp(request: &Message, mut response: Message) -> Option
         if bytes.len() <= max || response.answers.is_empty() {
             return Some(bytes);
         }
-        // The additional records belong to the answers, one each.
+        // The additional records belong to the answers, in their order and at most one each.
         let fitting = response.answers.len() * max / bytes.len();
         response.answers.truncate(fitting);
         response.additionals.truncate(fitting);
@@ -135,6 +201,8 @@ pub(super) fn encode_for_udp(request: &Message, mut response: Message) -> Option
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+
     use hickory_proto::op::{MessageType, OpCode, Query};
 
     use super::*;
@@ -154,6 +222,21 @@ mod tests {
     fn addresses(count: u16) -> Vec<SocketAddr> {
         let address = |n: u16| SocketAddr::new(IpAddr::from([10, 0, 0, n as u8]), 8000 + n);
         (0..count).map(address).collect()
+    }
+
+    /// The response for a service with these instances.
+    fn found(request: &Message, instances: &[SocketAddr]) -> Message {
+        let all = instances.iter();
+        let found = match request.queries[0].query_type() {
+            RecordType::SRV => {
+                Found::Instances(all.map(|a| (Host::Ip(a.ip()), a.port())).collect())
+            }
+            _ => Found::Hosts {
+                aliases: Vec::new(),
+                addresses: all.map(SocketAddr::ip).collect(),
+            },
+        };
+        super::found(request, &found)
     }
 
     #[test]

@@ -1,18 +1,24 @@
+mod foreign;
+mod records;
+
 use std::sync::atomic::Ordering;
 
-use hickory_proto::op::{Query, ResponseCode};
+use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::catalog::testing::{FakeServers, instance};
+use tumen_env::timeout;
 use tumen_model::service::ServiceHealth;
-use tumen_model::{Member, MemberRecord, NodeId, ServiceRegistration};
+use tumen_model::{Member, MemberRecord, MemberStatus, NodeId, ServiceRegistration};
 
-/// A name server at 127.0.0.1:8600, and the cluster that it knows.
+/// A name server at 127.0.0.1:8600 or elsewhere, and the cluster that it knows.
 struct World {
     env: Env,
+    addr: SocketAddr,
     cluster: Arc<FakeServers>,
     gateways: mpsc::Sender<Gateway>,
     tasks: TaskSet,
@@ -43,8 +49,19 @@ fn member(name: &str, status: MemberStatus) -> (uuid::Uuid, Member) {
     (record.id, Member { record, status })
 }
 
+fn request(name: &str, kind: RecordType) -> Message {
+    let mut request = Message::query();
+    request.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
+    request
+}
+
 impl World {
     fn start(services: Vec<ServiceRegistration>) -> Self {
+        Self::start_at("127.0.0.1:8600", &[], services)
+    }
+
+    fn start_at(at: &str, recursors: &[SocketAddr], services: Vec<ServiceRegistration>) -> Self {
+        let at = addr(at);
         let env = Env::sim(1);
         let cluster = Arc::new(FakeServers::default());
         cluster.set(services);
@@ -64,13 +81,16 @@ impl World {
             members: Arc::new(move || members.clone()),
             task_namespaces: Arc::new(|ip| (ip.to_string() == "10.9.0.2").then(|| "prod".into())),
             own: Arc::default(),
+            address: [10, 0, 0, 7].into(),
+            recursors: recursors.into(),
         };
         let set = tasks.clone();
         TaskSet::new(CancellationToken::new()).spawn("server", async move {
-            server.run(addr("127.0.0.1:8600"), opened, set).await;
+            server.run(at, opened, set).await;
         });
         Self {
             env,
+            addr: at,
             cluster,
             gateways,
             tasks,
@@ -79,14 +99,15 @@ impl World {
 
     /// Sends a request from `from` until there is a response.
     async fn ask(&self, from: &str, name: &str, kind: RecordType) -> Message {
-        let mut request = Message::query();
-        request.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
+        self.send(from, request(name, kind)).await
+    }
+
+    async fn send(&self, from: &str, request: Message) -> Message {
         let bytes = request.to_vec().unwrap();
         let socket = self.env.net.bind_udp(addr(from)).await.unwrap();
         let mut buffer = vec![0; 4096];
         let response = loop {
-            let server = addr("127.0.0.1:8600");
-            socket.send_to(&bytes, server).await.unwrap();
+            socket.send_to(&bytes, self.addr).await.unwrap();
             let received = socket.recv_from(&mut buffer);
             let second = Duration::from_secs(10);
             if let Ok(Ok((length, _))) = timeout(&*self.env.clock, second, received).await {
@@ -183,16 +204,21 @@ async fn tasks_find_the_services_of_their_namespace_first() {
     let (host, task) = ("127.0.0.1:0", "10.9.0.2:0");
     assert_eq!(find(host, "db.service.consul.").await, "10.0.0.1");
     assert_eq!(find(task, "db.service.consul.").await, "10.0.0.2");
-    assert_eq!(find(task, "mail.service.consul.").await, "10.0.0.3");
     let named = "db.service.default.ns.consul.";
     assert_eq!(find(task, named).await, "10.0.0.1");
     assert_eq!(find(task, "mail.service.prod.ns.consul.").await, "");
+
+    // Without the help of the servers, too.
+    world.cluster.are_old.store(true, Ordering::Relaxed);
+    assert_eq!(find(task, "MAIL.service.consul.").await, "10.0.0.3");
+    assert_eq!(find(task, "db.service.prod.ns.consul.").await, "10.0.0.2");
+    assert_eq!(find(host, "db.service.other.ns.consul.").await, "");
     world.tasks.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn other_names_are_passed_to_the_name_server_of_the_machine() {
-    let world = World::start(Vec::new());
+    let world = World::start_at("127.0.0.1:53", &[], Vec::new());
     // What the simulated `resolv.conf` names.
     let resolver = addr("10.255.0.53:53");
     let udp = world.env.net.bind_udp(resolver).await.unwrap();
@@ -227,7 +253,7 @@ async fn other_names_are_passed_to_the_name_server_of_the_machine() {
         let mut request = Message::query();
         let name = Name::from_ascii("example.com.").unwrap();
         request.add_query(Query::query(name, RecordType::TXT));
-        let server = addr("127.0.0.1:8600");
+        let server = world.addr;
         let limit = Duration::from_secs(1);
         let mut conn = world.env.net.connect(server, limit).await.unwrap();
         let bytes = forward::framed(&request.to_vec().unwrap());

@@ -1,6 +1,7 @@
 //! Jobs of processes, and what their tasks are given: files, secrets, volumes and CPUs.
 
 mod artifacts;
+mod catalog;
 mod cores;
 mod files;
 mod launches;
