@@ -1,6 +1,6 @@
 //! The order in which the instances of a service are tried.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -18,14 +18,39 @@ const AVOIDED_FOR: Duration = Duration::from_secs(10);
 pub struct Targets {
     list: Vec<Target>,
     turn: AtomicUsize,
+    /// If their weights differ: how far each is behind its share.
+    credits: Option<Mutex<Vec<i64>>>,
 }
 
 impl FromIterator<Target> for Targets {
+    /// Leaves out those without weight.
     fn from_iter<I: IntoIterator<Item = Target>>(targets: I) -> Self {
+        let list: Vec<_> = targets.into_iter().filter(|one| one.weight > 0).collect();
+        let is_uneven = list.iter().any(|one| one.weight != list[0].weight);
         Self {
-            list: targets.into_iter().collect(),
+            credits: is_uneven.then(|| Mutex::new(vec![0; list.len()])),
+            list,
             turn: AtomicUsize::new(0),
         }
+    }
+}
+
+impl Targets {
+    /// The position of the one whose turn it is.
+    fn take_turn(&self) -> usize {
+        let Some(credits) = &self.credits else {
+            return self.turn.fetch_add(1, Ordering::Relaxed) % self.len().max(1);
+        };
+        let (mut credits, mut total, mut best) = (credits.lock(), 0, 0);
+        for (at, target) in self.iter().enumerate() {
+            credits[at] += i64::from(target.weight);
+            total += i64::from(target.weight);
+            if credits[at] > credits[best] {
+                best = at;
+            }
+        }
+        credits[best] -= total;
+        best
     }
 }
 
@@ -53,15 +78,13 @@ impl Balancer {
         now: Instant,
     ) -> Vec<&'a Target> {
         let mut order: Vec<&Target> = targets.iter().collect();
-        if !order.is_empty() {
-            let turn = targets.turn.fetch_add(1, Ordering::Relaxed);
-            order.rotate_left(turn % targets.len());
+        order.rotate_left(targets.take_turn());
+        let mut avoided = self.avoided.lock();
+        if avoided.is_empty() && preferred.is_none() {
+            return order;
         }
-        let avoided = self.avoided.lock();
-        let is_avoided = |target: &Target| {
-            let until = avoided.get(&target.address);
-            until.is_some_and(|until| now < *until)
-        };
+        avoided.retain(|_, until| now < *until);
+        let is_avoided = |target: &Target| avoided.contains_key(&target.address);
         order.sort_by_key(|target| (is_avoided(target), Some(target.id.as_str()) != preferred));
         order
     }
@@ -76,16 +99,57 @@ impl Balancer {
     }
 }
 
+/// The instances that are left to try.
+///
+/// A dead machine and a full listen queue both drop handshakes. So an attempt to connect is short, which
+/// lets others have their turn, and those that were silent are tried again for a long time.
+pub(super) struct Attempts<'a> {
+    left: VecDeque<&'a Target>,
+    began: Instant,
+    patience: Duration,
+}
+
+impl<'a> Attempts<'a> {
+    pub(super) fn new(order: Vec<&'a Target>, began: Instant, patience: Duration) -> Self {
+        Self {
+            left: order.into(),
+            began,
+            patience,
+        }
+    }
+
+    pub(super) fn next(&mut self) -> Option<&'a Target> {
+        self.left.pop_front()
+    }
+
+    /// Records that an instance has not answered in time.
+    pub(super) fn again(&mut self, target: &'a Target, now: Instant) {
+        if now.saturating_duration_since(self.began) < self.patience {
+            self.left.push_back(target);
+        } else {
+            self.left.clear();
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn targets(names: &[&str]) -> Targets {
-        let target = |name: &&str| Target {
-            address: name.to_string(),
-            id: name.to_uppercase(),
-        };
+        let target = |name: &&str| Target::new(name.to_string(), name.to_uppercase());
         names.iter().map(target).collect()
+    }
+
+    #[test]
+    fn weights_are_shares_that_take_turns() {
+        let weighted = |(name, weight): (&str, u32)| Target {
+            weight,
+            ..Target::new(name.to_string(), String::new())
+        };
+        let targets = Targets::from_iter([("a", 300), ("b", 200), ("c", 0)].map(weighted));
+        let turns = (0..10).map(|_| targets[targets.take_turn()].address.as_str());
+        assert_eq!(turns.collect::<String>(), "ababaababa");
     }
 
     #[tokio::test(start_paused = true)]

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use http_body_util::BodyExt;
+use hyper::StatusCode;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -17,45 +20,79 @@ use tumen_env::Clock;
 /// How much longer a body may take for each of its bytes: it needs 100 a second.
 const PER_BYTE: Duration = Duration::from_millis(10);
 
-/// Clones share one body, of which nothing is lost while no clone has been read.
+/// A body that can be cloned.
 #[derive(Clone)]
-pub(super) struct SharedBody(Arc<Mutex<State>>);
-
-/// Why a body has no end.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum BodyError {
-    #[error(transparent)]
-    Broken(#[from] hyper::Error),
-    #[error("the client sends its body too slowly")]
-    Late,
+pub(super) enum SharedBody {
+    /// Each clone has all of it.
+    Whole(Bytes),
+    /// Clones share it, and nothing is lost while none has been read.
+    Arriving(Arc<Mutex<State>>),
 }
 
-struct State {
+/// What a client has done wrong with its body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum BodyError {
+    #[error("the body is malformed or has no end")]
+    Broken,
+    #[error("the body arrives too slowly")]
+    Late,
+    #[error("the body is too large")]
+    TooLarge,
+}
+
+impl IntoResponse for BodyError {
+    fn into_response(self) -> Response {
+        let status = match self {
+            Self::Broken => StatusCode::BAD_REQUEST,
+            Self::Late => StatusCode::REQUEST_TIMEOUT,
+            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        };
+        (status, format!("{self}\n")).into_response()
+    }
+}
+
+pub(super) struct State {
     body: Incoming,
     is_read: bool,
+    has_ended: bool,
     /// `None`: it may take any time.
     clock: Option<Arc<dyn Clock>>,
     /// How long the next bytes may take. Only the time counts in which the instance is ready for them.
     patience: Duration,
     /// When that time is over, while they are awaited.
     timer: Option<(Instant, BoxFuture<'static, ()>)>,
-    is_late: bool,
+    error: Option<BodyError>,
 }
 
 impl State {
+    fn poll_frame(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Option<Frame<Bytes>>, BodyError>> {
+        self.error.map_or(Ok(()), Err)?;
+        let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
+            return self.poll_late(cx).map(|()| Err(BodyError::Late));
+        };
+        let frame = frame.transpose().map_err(|_| BodyError::Broken)?;
+        self.arrived(
+            frame
+                .as_ref()
+                .and_then(Frame::data_ref)
+                .map_or(0, Bytes::len),
+        );
+        self.has_ended = frame.as_ref().is_none_or(Frame::is_trailers) || self.body.is_end_stream();
+        Poll::Ready(Ok(frame))
+    }
+
     fn poll_late(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(clock) = &self.clock else {
             return Poll::Pending;
         };
-        if !self.is_late {
-            let (_, timer) = self.timer.get_or_insert_with(|| {
-                let deadline = clock.now() + self.patience;
-                (deadline, clock.sleep_until(deadline))
-            });
-            ready!(timer.as_mut().poll(cx));
-            self.is_late = true;
-        }
-        Poll::Ready(())
+        let (_, timer) = self.timer.get_or_insert_with(|| {
+            let deadline = clock.now() + self.patience;
+            (deadline, clock.sleep_until(deadline))
+        });
+        timer.as_mut().poll(cx)
     }
 
     fn arrived(&mut self, bytes: usize) {
@@ -70,25 +107,53 @@ impl State {
 
 impl SharedBody {
     /// With a clock, it fails if the client is silent or trickles.
-    pub(super) fn new(body: Incoming, clock: Option<Arc<dyn Clock>>) -> Self {
-        Self(Arc::new(Mutex::new(State {
+    pub(super) fn new(body: Incoming, clock: Option<&Arc<dyn Clock>>) -> Self {
+        if body.is_end_stream() {
+            return Self::Whole(Bytes::new());
+        }
+        Self::Arriving(Arc::new(Mutex::new(State {
             body,
             is_read: false,
-            clock,
+            has_ended: false,
+            clock: clock.cloned(),
             patience: IDLE_MAX,
             timer: None,
-            is_late: false,
+            error: None,
         })))
     }
 
-    /// Whether it has failed since the client is too slow.
-    pub(super) fn is_late(&self) -> bool {
-        self.0.lock().is_late
+    fn state<T>(&self, read: impl FnOnce(&State) -> T) -> Option<T> {
+        match self {
+            Self::Whole(_) => None,
+            Self::Arriving(state) => Some(read(&state.lock())),
+        }
+    }
+
+    /// Why it has failed.
+    pub(super) fn error(&self) -> Option<BodyError> {
+        self.state(|state| state.error)?
     }
 
     /// Whether all of it can still be sent.
     pub(super) fn is_whole(&self) -> bool {
-        !self.0.lock().is_read
+        self.state(|state| !state.is_read).unwrap_or(true)
+    }
+
+    /// Whether the client has sent all of it.
+    pub(super) fn has_arrived(&self) -> bool {
+        self.state(|state| state.has_ended).unwrap_or(true)
+    }
+
+    /// Reads all of it, without its trailers.
+    pub(super) async fn read(mut self, max: usize) -> Result<Bytes, BodyError> {
+        let mut all = Vec::new();
+        while self.size_hint().lower().saturating_add(all.len() as u64) <= max as u64 {
+            let Some(frame) = self.frame().await else {
+                return Ok(all.into());
+            };
+            all.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        }
+        Err(BodyError::TooLarge)
     }
 }
 
@@ -100,22 +165,61 @@ impl Body for SharedBody {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        let mut state = self.0.lock();
-        let Poll::Ready(frame) = Pin::new(&mut state.body).poll_frame(cx) else {
-            return state.poll_late(cx).map(|()| Some(Err(BodyError::Late)));
-        };
-        if let Some(frame) = &frame {
-            let data = frame.as_ref().ok().and_then(Frame::data_ref);
-            state.arrived(data.map_or(0, Bytes::len));
-        }
-        Poll::Ready(frame).map_err(BodyError::from)
+        Poll::Ready(match self.get_mut() {
+            Self::Whole(bytes) => {
+                (!bytes.is_empty()).then(|| Ok(Frame::data(std::mem::take(bytes))))
+            }
+            Self::Arriving(state) => {
+                let mut state = state.lock();
+                let frame = ready!(state.poll_frame(cx));
+                state.error = frame.as_ref().err().copied();
+                frame.transpose()
+            }
+        })
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.lock().body.is_end_stream()
+        match self {
+            Self::Whole(bytes) => bytes.is_empty(),
+            Self::Arriving(state) => state.lock().body.is_end_stream(),
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.lock().body.size_hint()
+        match self {
+            Self::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Self::Arriving(state) => state.lock().body.size_hint(),
+        }
+    }
+}
+
+/// The body as one instance gets it.
+pub(super) struct SentBody {
+    pub(super) body: SharedBody,
+    /// Ends when the instance wants it. hyper tells the client to continue once its body is read.
+    pub(super) consent: Option<BoxFuture<'static, ()>>,
+}
+
+impl Body for SentBody {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        if let Some(consent) = &mut self.consent {
+            ready!(consent.as_mut().poll(cx));
+            self.consent = None;
+        }
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
     }
 }

@@ -5,7 +5,6 @@
 //! ends of the channels, and wake-ups between them do not reach the scheduler.
 
 use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -14,19 +13,20 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Fuse, FusedFuture};
 use futures_util::task::AtomicWaker;
 use hyper::body::Incoming;
-use hyper::client::conn::TrySendError;
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::{Request, Response, StatusCode};
+use hyper::client::conn::http1::{Builder, SendRequest};
+use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 
-use super::body::SharedBody;
+use super::Failure;
+use super::body::SentBody;
+use crate::http_server::HEADERS_MAX;
 use tumen_env::Conn;
 
 /// How often the connection is polled in a row before other tasks get their turn.
 const ROUNDS_MAX: usize = 16;
 
 pub(super) struct Connection {
-    sender: SendRequest<SharedBody>,
+    sender: SendRequest<SentBody>,
     /// Reads and writes. Its errors also reach the response or its body.
     io: Fuse<BoxFuture<'static, ()>>,
     signal: Arc<Signal>,
@@ -49,7 +49,12 @@ impl Wake for Signal {
 
 impl Connection {
     pub(super) async fn new(conn: Conn) -> hyper::Result<Self> {
-        let (sender, io) = handshake(TokioIo::new(conn)).await?;
+        let mut builder = Builder::new();
+        builder
+            .max_headers(HEADERS_MAX)
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .ignore_invalid_headers_in_responses(true);
+        let (sender, io) = builder.handshake(TokioIo::new(conn)).await?;
         let signal = Arc::new(Signal {
             is_set: AtomicBool::new(true),
             waiting: AtomicWaker::new(),
@@ -63,17 +68,22 @@ impl Connection {
     }
 
     /// Sends a request. The body of the response must be read with [`poll_with`](Self::poll_with).
-    pub(super) async fn send(
+    pub(super) fn send(
         &mut self,
-        request: Request<SharedBody>,
-    ) -> Result<Response<Incoming>, TrySendError<Request<SharedBody>>> {
-        let mut response = pin!(self.sender.try_send_request(request));
-        let response = poll_fn(|cx| self.poll_with(cx, |cx| response.as_mut().poll(cx))).await?;
-        if response.status() == StatusCode::SWITCHING_PROTOCOLS && !self.io.is_terminated() {
-            // Its last step hands the socket over.
+        request: Request<SentBody>,
+    ) -> impl Future<Output = Result<Response<Incoming>, Failure>> {
+        // Boxed, so that the futures around it stay small: they are moved several times.
+        let mut response = Box::pin(self.sender.try_send_request(request));
+        poll_fn(move |cx| {
+            self.poll_with(cx, |cx| response.as_mut().poll(cx).map_err(Failure::from))
+        })
+    }
+
+    /// Gives the socket to the response that has changed the protocol.
+    pub(super) async fn hand_over(&mut self) {
+        if !self.io.is_terminated() {
             (&mut self.io).await;
         }
-        Ok(response)
     }
 
     /// Polls something that needs the connection to make progress.

@@ -2,47 +2,43 @@
 
 mod body;
 mod connection;
+mod failure;
 mod headers;
 mod inbound;
+mod outgoing;
 mod pool;
 
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, SET_COOKIE};
-use hyper::http::request::Parts;
-use hyper::http::uri::PathAndQuery;
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use hyper::header::{HOST, HeaderMap, HeaderValue, SET_COOKIE, UPGRADE};
 use hyper::upgrade::OnUpgrade;
-use hyper::{Method, Request, Response, StatusCode, Uri, Version};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 
+#[allow(unused_imports, reason = "for middlewares")]
+pub(crate) use self::body::BodyError;
 use self::body::SharedBody;
+pub(crate) use self::failure::{Failure, Unanswered};
 pub(crate) use self::headers::remove_alike;
-use self::headers::{cookie_value, prepare, remove_hop_by_hop, wants_upgrade};
+use self::headers::{FORWARDED_FOR, cookie_value, prepare};
 pub(crate) use self::inbound::Inbound;
+use self::outgoing::{Outgoing, detach};
 use self::pool::Pool;
-use super::balance::Balancer;
-use super::connector::{Connector, connect};
+use super::balance::{Attempts, Balancer};
+use super::connector::{ConnectError, Connector, Dial};
 use super::http_server::text;
-use super::routes::{Backend, Protocol};
+use super::routes::transport::Transport;
+use super::routes::{Backend, Protocol, Target};
 use tumen_env::{Env, TaskSet};
 
-/// How many instances are tried for one request.
-const ATTEMPTS_MAX: usize = 3;
-/// An instance that is silent for this long is asked for another connection: its machine may be dead,
-/// which an open connection would not tell for many minutes.
-const SILENT_FOR: Duration = Duration::from_secs(1);
-const SILENT_FOR_MAX: Duration = Duration::from_secs(60);
-
-/// Why there is no response.
-enum Failure {
-    /// The instance has not seen the request.
-    Unreachable(String),
-    /// It may have seen it.
-    NoResponse(String),
-}
+/// How many instances may get one request. It could be what makes them fail.
+const SENT_MAX: usize = 3;
+/// How often a request with a timeout looks whether its body has been sent.
+const UPLOAD_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Forwards requests.
 pub(super) struct Forwarder {
@@ -50,55 +46,6 @@ pub(super) struct Forwarder {
     balancer: Balancer,
     pool: Arc<Pool>,
     tasks: TaskSet,
-}
-
-/// A request on its way to an instance.
-struct Outgoing<'a> {
-    backend: &'a Backend,
-    host: &'a str,
-    parts: Parts,
-    body: SharedBody,
-}
-
-impl Outgoing<'_> {
-    /// The request for the instance at `address`.
-    fn to(&self, address: &str) -> hyper::http::Result<Request<SharedBody>> {
-        let host = if self.backend.passes_host {
-            self.host
-        } else {
-            address
-        };
-        let path = self.parts.uri.path_and_query().cloned();
-        let path = path.unwrap_or_else(|| PathAndQuery::from_static("/"));
-        let mut request = Request::new(self.body.clone());
-        *request.method_mut() = self.parts.method.clone();
-        *request.headers_mut() = self.parts.headers.clone();
-        if self.backend.protocol == Protocol::H2c {
-            let uri = Uri::builder().scheme("http").authority(host);
-            *request.uri_mut() = uri.path_and_query(path).build()?;
-            *request.version_mut() = Version::HTTP_2;
-        } else {
-            *request.uri_mut() = path.into();
-            request.headers_mut().insert(HOST, host.try_into()?);
-        }
-        Ok(request)
-    }
-
-    /// Whether it may be sent again after this failure.
-    fn allows_retry(&self, failure: &Failure) -> bool {
-        let is_safe = matches!(
-            self.parts.method,
-            Method::GET | Method::HEAD | Method::OPTIONS
-        );
-        (is_safe || matches!(failure, Failure::Unreachable(_))) && self.body.is_whole()
-    }
-}
-
-/// Whether the body of a request may be a stream of messages, with any time between them.
-fn is_grpc(parts: &Parts) -> bool {
-    let kind = parts.headers.get(CONTENT_TYPE);
-    parts.version == Version::HTTP_2
-        && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 impl Forwarder {
@@ -113,98 +60,144 @@ impl Forwarder {
     }
 
     /// The response of an instance, or one that says why there is none.
-    pub(super) async fn forward(&self, backend: &Backend, inbound: Inbound) -> Response<Body> {
-        let (mut request, host) = (inbound.request, inbound.host.as_str());
-        if backend.targets.is_empty() {
-            return text(StatusCode::SERVICE_UNAVAILABLE, "no available server\n");
+    pub(super) fn forward<'a>(
+        &'a self,
+        backend: &'a Backend,
+        inbound: Inbound,
+    ) -> impl Future<Output = Response<Body>> + 'a {
+        let clients = inbound.forwarded_for();
+        let mut parts = inbound.parts;
+        if inbound.is_edited {
+            prepare(&mut parts.headers);
         }
-        let upgrade = wants_upgrade(request.headers()).then(|| hyper::upgrade::on(&mut request));
+        parts.headers.insert(&FORWARDED_FOR, clients);
+        if !backend.passes_host {
+            parts.headers.remove(HOST);
+        }
+        self.try_instances(backend, Outgoing::new(parts, inbound.body))
+    }
+
+    /// Sends a request of the proxy's own.
+    #[allow(dead_code, reason = "for middlewares")]
+    pub(super) async fn ask(
+        &self,
+        address: &str,
+        protocol: Protocol,
+        transport: &Transport,
+        request: Request<Bytes>,
+    ) -> Result<Response<Body>, Failure> {
         let (mut parts, body) = request.into_parts();
-        let cookie = backend.cookie.as_deref();
-        let preferred = cookie.and_then(|name| cookie_value(&parts.headers, name));
-        // Middlewares may have added some.
-        prepare(&mut parts.headers, upgrade.is_some());
-        parts.headers.remove(HOST);
-        let clock = (!is_grpc(&parts)).then(|| self.env.clock.clone());
-        let body = SharedBody::new(body, clock);
-        let request = Outgoing {
-            backend,
-            host,
-            parts,
-            body,
-        };
+        headers::remove_hop_by_hop(&mut parts.headers);
+        let request = Outgoing::new(parts, SharedBody::Whole(body));
+        let target = Target::new(address.to_string(), String::new());
+        self.send(&request, &Dial::new(&target, protocol, transport))
+            .await
+    }
+
+    async fn try_instances(&self, backend: &Backend, request: Outgoing) -> Response<Body> {
+        let cookie = backend.cookie.as_ref();
+        let preferred =
+            cookie.and_then(|cookie| cookie_value(&request.parts.headers, &cookie.name));
         let now = self.env.clock.now();
-        let order = self
-            .balancer
-            .order(&backend.targets, preferred.as_deref(), now);
-        for target in order.into_iter().take(ATTEMPTS_MAX) {
-            let failure = match self.send(&request, &target.address).await {
+        let order = self.balancer.order(&backend.targets, preferred, now);
+        let mut attempts = Attempts::new(order, now, backend.transport.dial_timeout);
+        let (mut sent, mut last) = (0, None);
+        while let Some(target) = attempts.next() {
+            let dial = Dial {
+                is_upgrade: request.upgrade().is_some(),
+                ..Dial::new(target, backend.protocol, &backend.transport)
+            };
+            let failure = match self.send(&request, &dial).await {
                 Ok(mut response) => {
-                    self.finish(&mut response, upgrade);
-                    if let Some(name) = cookie.filter(|_| preferred.as_ref() != Some(&target.id))
-                        && let Ok(cookie) =
-                            HeaderValue::try_from(format!("{name}={}; Path=/", target.id))
-                    {
-                        response.headers_mut().append(SET_COOKIE, cookie);
+                    let cookie = cookie.filter(|_| preferred != Some(&target.id));
+                    if let Some(cookie) = cookie.and_then(|cookie| cookie.header(&target.id)) {
+                        prepend_cookie(response.headers_mut(), cookie);
                     }
                     return response;
                 }
                 Err(failure) => failure,
             };
-            if request.body.is_late() {
-                return text(StatusCode::REQUEST_TIMEOUT, "the body arrives too slowly\n");
+            if let Some(error) = request.body().error() {
+                return error.into_response();
             }
-            let (Failure::Unreachable(reason) | Failure::NoResponse(reason)) = &failure;
-            if self.balancer.avoid(&target.address, self.env.clock.now()) {
-                tracing::warn!(
+            sent += usize::from(failure.was_sent());
+            let failure = last.insert(failure);
+            if failure.is_final() {
+                tracing::debug!(
                     target: "ingress", service = %backend.service, instance = %target.address,
-                    reason, "an instance did not respond"
+                    reason = %failure, "a response was not passed on"
                 );
+                break;
             }
-            if !request.allows_retry(&failure) {
+            if matches!(failure, Failure::Connect(ConnectError::TimedOut)) {
+                attempts.again(target, self.env.clock.now());
+            }
+            self.avoid(backend, target, failure);
+            if sent == SENT_MAX || !allows_retry(&request, failure) {
                 break;
             }
         }
-        text(StatusCode::BAD_GATEWAY, "Bad Gateway\n")
+        match last {
+            Some(failure) => failure.response(Unanswered { was_sent: sent > 0 }),
+            None => text(StatusCode::SERVICE_UNAVAILABLE, "no available server\n"),
+        }
     }
 
-    async fn send(&self, request: &Outgoing<'_>, address: &str) -> Result<Response<Body>, Failure> {
-        let invalid = |error: hyper::http::Error| Failure::Unreachable(error.to_string());
+    fn avoid(&self, backend: &Backend, target: &Target, reason: &Failure) {
+        if self.balancer.avoid(&target.address, self.env.clock.now()) {
+            tracing::warn!(
+                target: "ingress", service = %backend.service, instance = %target.address,
+                %reason, "an instance did not respond"
+            );
+        }
+    }
+
+    /// The response of one instance, ready for the client.
+    async fn send(&self, request: &Outgoing, dial: &Dial<'_>) -> Result<Response<Body>, Failure> {
+        let mut response = match dial.transport.response_timeout {
+            None => self.pool.send(request, dial).await?,
+            Some(limit) => Box::pin(self.send_within(request, dial, limit)).await?,
+        };
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            self.join(request, &mut response)?;
+        } else {
+            detach(&mut response);
+        }
+        Ok(response)
+    }
+
+    /// `limit` counts from the end of the body.
+    async fn send_within(
+        &self,
+        request: &Outgoing,
+        dial: &Dial<'_>,
+        limit: Duration,
+    ) -> Result<Response<Body>, Failure> {
+        let late = async {
+            while !request.body().has_arrived() {
+                self.env.clock.sleep(UPLOAD_INTERVAL).await;
+            }
+            self.env.clock.sleep(limit).await;
+        };
         tokio::select! {
             biased;
-            response = self.pool.send(
-                (request.backend.protocol, address),
-                || request.to(address).map_err(invalid),
-                |failure| request.allows_retry(failure),
-            ) => response,
-            () = self.until_dead(address) => {
-                self.pool.forget(address);
-                Err(Failure::NoResponse("its machine does not answer".to_string()))
-            }
+            response = self.pool.send(request, dial) => response,
+            () = late => Err(Failure::Slow),
         }
     }
 
-    /// Returns once the machine of an instance does not answer any more. A refusal is an answer: a
-    /// server that shuts down closes its port, and then finishes its requests.
-    async fn until_dead(&self, address: &str) {
-        let mut pause = SILENT_FOR;
-        loop {
-            self.env.clock.sleep(pause).await;
-            let probe = connect(&self.env, address).await;
-            if probe.is_err_and(|error| error.kind() != ErrorKind::ConnectionRefused) {
-                return;
-            }
-            // Many requests may wait for a change, each for minutes.
-            pause = (pause * 2).min(SILENT_FOR_MAX);
-        }
-    }
-
-    /// Prepares a response for the client. After a change of the protocol, both connections are joined.
-    fn finish(&self, response: &mut Response<Body>, upgrade: Option<OnUpgrade>) {
-        let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-        let Some(client) = upgrade.filter(|_| is_upgraded) else {
-            return remove_hop_by_hop(response.headers_mut());
-        };
+    /// Joins the connections of client and instance after a change of the protocol.
+    fn join(&self, request: &Outgoing, response: &mut Response<Body>) -> Result<(), Failure> {
+        let protocols = request.upgrade().zip(response.headers().get(UPGRADE));
+        let is_asked_for = protocols.is_some_and(|(asked, given)| {
+            let mut asked = asked.as_bytes().split(|byte| *byte == b',');
+            asked.any(|one| one.trim_ascii().eq_ignore_ascii_case(given.as_bytes()))
+        });
+        let client = request.parts.extensions.get::<OnUpgrade>();
+        let client = client
+            .filter(|_| is_asked_for)
+            .ok_or(Failure::OtherProtocol)?
+            .clone();
         let instance = hyper::upgrade::on(response);
         self.tasks
             .spawn_cancellable("upgraded connection", async move {
@@ -214,5 +207,21 @@ impl Forwarder {
                     .await
                     .ok()
             });
+        Ok(())
+    }
+}
+
+/// Whether a request may be sent again after this failure.
+fn allows_retry(request: &Outgoing, failure: &Failure) -> bool {
+    let body = request.body();
+    (!failure.was_sent() || request.is_repeatable()) && body.is_whole() && body.error().is_none()
+}
+
+/// Sets a cookie before those of the instance, which may replace it.
+fn prepend_cookie(headers: &mut HeaderMap, cookie: HeaderValue) {
+    let others: Vec<_> = headers.get_all(SET_COOKIE).iter().cloned().collect();
+    headers.insert(SET_COOKIE, cookie);
+    for other in others {
+        headers.append(SET_COOKIE, other);
     }
 }

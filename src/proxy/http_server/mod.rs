@@ -1,30 +1,34 @@
 //! Serves the requests of a connection.
 
+mod exchange;
 mod patience;
+mod wire;
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::IntoResponse;
-use futures_util::FutureExt;
-use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper::header::HOST;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 
+use self::exchange::Exchange;
 #[cfg(test)]
 pub(crate) use self::patience::SEND_MAX;
 use self::patience::{Activity, TimedWrites};
+use self::wire::Wire;
 use tumen_env::{Conn, Env, TaskSet, timeout};
 
 /// How long a client may be silent between two requests, or take to send the header of one. With HTTP/2
 /// and a request in progress, it is asked then whether it is still there.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(60);
+/// How many headers a request or response may have.
+pub(super) const HEADERS_MAX: usize = 1000;
+/// How large they may be together: with HTTP/2 as in the buffer that hyper has for HTTP/1.
+pub(super) const HEAD_BYTES_MAX: u32 = 408 << 10;
 /// How long requests in progress may take when the agent ends.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
@@ -60,23 +64,18 @@ where
 {
     let activity = Activity::new(&env.clock);
     let service = service_fn(|request: Request<Incoming>| {
-        let in_progress = activity.begin(request.version());
-        respond(request).map(|response| {
-            Ok::<_, Infallible>(match in_progress {
-                Some(in_progress) => response.map(|body| holding(body, in_progress)),
-                None => response,
-            })
-        })
+        Exchange::new(activity.begin(&request), respond(request))
     });
-    let conn = TimedWrites::new(&env.clock, conn);
+    let conn = Wire::new(TimedWrites::new(&env.clock, conn), activity.clone());
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
-        .timer(TokioTimer::new())
-        .header_read_timeout(IDLE_MAX);
+        .max_headers(HEADERS_MAX)
+        .header_read_timeout(None);
     builder
         .http2()
         .timer(TokioTimer::new())
+        .max_header_list_size(HEAD_BYTES_MAX)
         .keep_alive_interval(IDLE_MAX);
     let serving = builder.serve_connection_with_upgrades(TokioIo::new(conn), service);
     let mut serving = std::pin::pin!(serving);
@@ -100,25 +99,6 @@ where
     timeout(&*env.clock, DRAIN_MAX, serving)
         .await
         .unwrap_or(Ok(()))
-}
-
-/// A body that keeps a value until it is sent or abandoned.
-fn holding(body: Body, value: impl Send + 'static) -> Body {
-    Body::new(body.map_err(move |error| {
-        let _held = &value;
-        error
-    }))
-}
-
-/// The host that a request asks for, with its port if it names one, in small letters.
-pub(super) fn host_of(request: &Request<Incoming>) -> Option<String> {
-    let authority = request.uri().authority().map(ToString::to_string);
-    let header = || {
-        let host = request.headers().get(HOST)?.to_str();
-        host.ok().map(str::to_string)
-    };
-    let host = authority.or_else(header)?.to_ascii_lowercase();
-    Some(host).filter(|host| !host.is_empty())
 }
 
 pub(super) fn without_port(host: &str) -> &str {

@@ -14,11 +14,13 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::unfold;
+use hyper::header::HeaderValue;
 use tokio::sync::watch;
 
 use super::balance::Balancer;
@@ -46,6 +48,8 @@ struct Ingress {
     api: Arc<dyn Api>,
     tasks: TaskSet,
     routes: watch::Sender<Arc<Routes>>,
+    /// That of the machine.
+    name: HeaderValue,
     forwarder: Forwarder,
     /// For TCP routes.
     balancer: Balancer,
@@ -79,7 +83,9 @@ pub async fn run(env: Env, api: Arc<dyn Api>, settings: Settings, tasks: TaskSet
         env: env.clone(),
         tls: settings.backend_tls.map(Arc::new),
     };
+    let name = env.host.facts(Path::new("/")).await.hostname;
     let ingress = Arc::new(Ingress {
+        name: name.try_into().unwrap_or(HeaderValue::from_static("")),
         forwarder: Forwarder::new(&env, connector, &tasks),
         balancer: Balancer::default(),
         steps: Steps::new(&env),

@@ -10,7 +10,7 @@ use hyper::{Request, Response, StatusCode};
 use super::steps::Next;
 use super::{Ingress, challenge};
 use crate::forward::Inbound;
-use crate::http_server::{self, Client, host_of, text};
+use crate::http_server::{self, Client, text};
 use crate::routes::Found;
 use tumen_env::Conn;
 use tumen_model::traffic;
@@ -24,13 +24,11 @@ impl Ingress {
     }
 
     async fn handle(self: Arc<Self>, request: Request<Incoming>, client: Client) -> Response<Body> {
-        let Some(host) = host_of(&request) else {
-            return text(StatusCode::BAD_REQUEST, "the request names no host\n");
-        };
-        let mut request = match Inbound::new(request, host, client) {
+        let mut request = match Inbound::new(request, client, &self.env.clock) {
             Ok(request) => request,
             Err(error) => return error.into_response(),
         };
+        request.name_server(&self.name);
         if !client.is_secure
             && let Some(token) = request.path().as_str().strip_prefix(challenge::HTTP_PATH)
             && let Some(answer) = Box::pin(challenge::http_answer(&*self.api, token)).await

@@ -224,7 +224,7 @@ fn redirect(middleware: &Middleware, request: &Inbound) -> Option<Response<Body>
     } else {
         "http"
     };
-    let (host, target) = (&request.host, request.target());
+    let (host, target) = (request.host(), request.target());
     let (location, permanent) = match middleware {
         Middleware::RedirectScheme {
             scheme: wanted,

@@ -3,10 +3,14 @@
 //! Pure.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
+use url::Url;
 
+use super::cookie::Cookie;
 use super::options::{OptionError, Options};
+use super::transport::{Transport, TransportError};
 use crate::balance::Targets;
 use crate::instances::works;
 use tumen_model::text::address::join_host_port;
@@ -25,7 +29,10 @@ pub struct Backend {
     /// Whether instances get the host that the client asked for.
     pub passes_host: bool,
     /// The cookie that keeps a client at its instance.
-    pub cookie: Option<String>,
+    pub cookie: Option<Cookie>,
+    pub transport: Arc<Transport>,
+    /// Options that have no effect, and why. They do not cost the route.
+    pub notes: Vec<String>,
 }
 
 /// One instance.
@@ -35,6 +42,18 @@ pub struct Target {
     pub address: String,
     /// Stands for the instance in cookies.
     pub id: String,
+    /// Its share of the requests.
+    pub weight: u32,
+}
+
+impl Target {
+    pub fn new(address: String, id: String) -> Self {
+        Self {
+            address,
+            id,
+            weight: 1,
+        }
+    }
 }
 
 /// What instances speak.
@@ -43,7 +62,7 @@ pub enum Protocol {
     Http1,
     /// HTTP/2 without TLS, for gRPC.
     H2c,
-    /// HTTP/1 with TLS.
+    /// HTTP/1 or HTTP/2 with TLS.
     Https,
     /// The same with any certificate.
     UnverifiedHttps,
@@ -56,52 +75,178 @@ pub enum BackendError {
     Option(#[from] OptionError),
     #[error("the scheme {0} is not supported")]
     Scheme(String),
+    #[error("server.url cannot be combined with server.port or server.scheme")]
+    UrlAndParts,
+    #[error("the file of the ingress has no serversTransport {0}")]
+    NoTransport(String),
+    #[error("the serversTransport {0}: {1}")]
+    Transport(String, TransportError),
 }
 
 impl Backend {
+    /// Without options.
+    pub(crate) fn plain(namespace: Namespace, service: String, targets: Targets) -> Self {
+        Self {
+            namespace,
+            service,
+            targets,
+            protocol: Protocol::Http1,
+            passes_host: true,
+            cookie: None,
+            transport: Transport::usual(),
+            notes: Vec::new(),
+        }
+    }
+
     /// `instances`: not empty.
     pub(super) fn new(
         instances: &[&ServiceRegistration],
         mut options: Options,
-        _transports: &Transports,
+        transports: &Transports,
     ) -> Result<Self, BackendError> {
-        let prefix = "loadbalancer.";
-        let mut take = |name: &str| options.take(&format!("{prefix}{name}"));
-        let scheme = take("server.scheme");
-        let cookie_name = take("sticky.cookie.name");
-        // Cookies are always sent with these options; the health of instances is known.
-        let port = options.take_number::<u16>(&format!("{prefix}server.port"))?;
-        let passes_host = options.take_bool(&format!("{prefix}passhostheader"))?;
-        let sticky = options.take_bool(&format!("{prefix}sticky.cookie"))?;
-        let sticky = sticky.or(options.take_bool(&format!("{prefix}sticky"))?);
-        let more = options.take_all(&format!("{prefix}sticky.cookie."));
-        options.take_all(&format!("{prefix}healthcheck."));
-        options.take_all(&format!("{prefix}responseforwarding."));
-        options.finish()?;
-        let protocol = match scheme.as_deref() {
-            None | Some("http") => Protocol::Http1,
-            Some("h2c") => Protocol::H2c,
-            Some("https") => Protocol::Https,
-            Some(other) => return Err(BackendError::Scheme(other.to_string())),
+        let (namespace, service) = (&instances[0].namespace, &instances[0].name);
+        let server = Server::parse(&mut options)?;
+        let working = instances.iter().filter(|instance| works(instance));
+        let mut notes = without_effect(&mut options);
+        let backend = Self {
+            namespace: namespace.clone(),
+            service: service.clone(),
+            targets: working.map(|instance| server.target(instance)).collect(),
+            protocol: server.protocol,
+            passes_host: options.take_bool("loadbalancer.passhostheader")? != Some(false),
+            cookie: cookie(&mut options, service, &mut notes)?,
+            transport: transport(&mut options, transports)?,
+            notes,
         };
-        let is_sticky = sticky.unwrap_or(cookie_name.is_some() || !more.is_empty());
-        let working = instances.iter();
-        let working = working.filter(|instance| works(instance));
-        let target = |instance: &&ServiceRegistration| Target {
-            address: join_host_port(&instance.address, port.unwrap_or(instance.port)),
-            id: short_hash(&instance.id),
+        options.finish()?;
+        Ok(backend)
+    }
+}
+
+/// The options below `loadbalancer.server`.
+struct Server {
+    protocol: Protocol,
+    /// In place of those that an instance has registered.
+    host: Option<String>,
+    port: Option<u16>,
+    weight: u32,
+}
+
+impl Server {
+    fn parse(options: &mut Options) -> Result<Self, BackendError> {
+        let url = options.take_with(
+            "loadbalancer.server.url",
+            "not SCHEME://HOST:PORT",
+            |text| {
+                let url = Url::parse(text).ok()?;
+                let host = url.host_str()?.trim_matches(['[', ']']).to_string();
+                let port = url.port_or_known_default().unwrap_or(80);
+                Some((url.scheme().to_string(), host, port))
+            },
+        )?;
+        let scheme = options.take("loadbalancer.server.scheme");
+        let port = options.take_number("loadbalancer.server.port")?;
+        let (scheme, host, port) = match url {
+            Some(_) if scheme.is_some() || port.is_some() => return Err(BackendError::UrlAndParts),
+            Some((scheme, host, port)) => (Some(scheme), Some(host), Some(port)),
+            None => (scheme, None, port),
         };
         Ok(Self {
-            namespace: instances[0].namespace.clone(),
-            service: instances[0].name.clone(),
-            targets: working.map(target).collect(),
-            protocol,
-            passes_host: passes_host.unwrap_or(true),
-            cookie: is_sticky.then(|| {
-                cookie_name.unwrap_or_else(|| format!("_{}", short_hash(&instances[0].name)))
-            }),
+            protocol: match scheme.as_deref() {
+                None | Some("http") => Protocol::Http1,
+                Some("h2c") => Protocol::H2c,
+                Some("https") => Protocol::Https,
+                Some(other) => return Err(BackendError::Scheme(other.to_string())),
+            },
+            host,
+            port,
+            weight: options
+                .take_number("loadbalancer.server.weight")?
+                .unwrap_or(1),
         })
     }
+
+    fn target(&self, instance: &ServiceRegistration) -> Target {
+        let host = self.host.as_ref().unwrap_or(&instance.address);
+        let address = join_host_port(host, self.port.unwrap_or(instance.port));
+        Target {
+            weight: self.weight,
+            ..Target::new(address, short_hash(&instance.id))
+        }
+    }
+}
+
+fn cookie(
+    options: &mut Options,
+    service: &str,
+    notes: &mut Vec<String>,
+) -> Result<Option<Cookie>, OptionError> {
+    let is_sticky = options.take_bool("loadbalancer.sticky.cookie")?;
+    let is_sticky = is_sticky.or(options.take_bool("loadbalancer.sticky")?);
+    let own = Options::from_iter(options.take_all("loadbalancer.sticky.cookie."));
+    if !is_sticky.unwrap_or(!own.is_empty()) {
+        return Ok(None);
+    }
+    let mut errors = Vec::new();
+    let cookie = Cookie::parse(own, format!("_{}", short_hash(service)), &mut errors);
+    notes.extend(
+        errors
+            .iter()
+            .map(|error| format!("loadbalancer.sticky.cookie: {error}")),
+    );
+    Ok(Some(cookie))
+}
+
+fn transport(
+    options: &mut Options,
+    transports: &Transports,
+) -> Result<Arc<Transport>, BackendError> {
+    let name = options.take("loadbalancer.serverstransport");
+    let Some(name) = name.filter(|name| name != "default@internal") else {
+        return Ok(Transport::usual());
+    };
+    let own = name.strip_suffix("@file").unwrap_or(&name);
+    let found = transports
+        .iter()
+        .find(|(one, _)| one.eq_ignore_ascii_case(own));
+    let (_, options) = found.ok_or_else(|| BackendError::NoTransport(name.clone()))?;
+    let transport = Transport::parse(options.clone());
+    Ok(Arc::new(
+        transport.map_err(|error| BackendError::Transport(name, error))?,
+    ))
+}
+
+/// Removes the options that a route can do without, and says why they have no effect.
+fn without_effect(options: &mut Options) -> Vec<String> {
+    // Every part of a response is passed on at once, which keeps any interval.
+    options.take("loadbalancer.responseforwarding.flushinterval");
+    let mut notes = Vec::new();
+    for (name, reason) in [
+        (
+            "healthcheck",
+            "a `check` block of the service decides which instances get requests",
+        ),
+        (
+            "passivehealthcheck",
+            "an instance that does not respond is avoided for 10 s",
+        ),
+    ] {
+        if !options
+            .take_all(&format!("loadbalancer.{name}."))
+            .is_empty()
+        {
+            notes.push(format!("loadbalancer.{name} has no effect: {reason}"));
+        }
+    }
+    if let Some(other) = options
+        .take("loadbalancer.strategy")
+        .filter(|one| one != "wrr")
+    {
+        notes.push(format!(
+            "loadbalancer.strategy={other} has no effect: instances take turns"
+        ));
+    }
+    notes
 }
 
 /// The first digits of a hash.

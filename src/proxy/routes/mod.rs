@@ -6,6 +6,7 @@
 mod backend;
 pub mod certificate;
 mod certified;
+pub mod cookie;
 mod fabio;
 mod labels;
 pub mod middleware;
@@ -17,6 +18,7 @@ pub mod rule;
 pub mod tcp;
 #[cfg(test)]
 mod tests;
+pub mod transport;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

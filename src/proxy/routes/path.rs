@@ -69,6 +69,11 @@ impl NormalPath {
         encode(&self.0)
     }
 
+    /// Whether a service would get exactly this text.
+    pub(crate) fn is_encoded_as(&self, text: &str) -> bool {
+        self.0 == text && text.bytes().all(is_allowed)
+    }
+
     /// The path as the most lenient servers read it, if that is another one.
     pub(super) fn loose(&self) -> Option<Self> {
         let may_differ = self.0.contains(['%', ';', '\\']);
@@ -119,13 +124,20 @@ pub(crate) fn spelling(text: &str) -> String {
 pub(crate) fn encode(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || RESERVED.contains(&byte) {
+        if is_allowed(byte) {
             out.push(char::from(byte));
         } else {
             write!(out, "%{byte:02X}").expect("a string takes any text");
         }
     }
     out
+}
+
+/// Whether the path of a URL can contain it.
+fn is_allowed(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric()
+        || matches!(byte, b'/' | b'-' | b'.' | b'_' | b'~')
+        || RESERVED.contains(&byte)
 }
 
 /// The byte that the first two digits stand for.

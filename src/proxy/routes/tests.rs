@@ -148,7 +148,7 @@ fn services_may_describe_their_instances() {
     let backend = &routes.list[0].backend;
     assert_eq!(backend.targets[0].address, "[2001:db8::1]:9000");
     assert_eq!(backend.protocol, Protocol::H2c);
-    assert_eq!(backend.cookie.as_deref(), Some("at"));
+    assert_eq!(backend.cookie.as_ref().unwrap().name, "at");
     assert!(!backend.passes_host);
 }
 

@@ -10,7 +10,7 @@ use hyper::header::CONTENT_TYPE;
 
 use super::{LOOPBACK, Proxy};
 use crate::forward::Inbound;
-use crate::http_server::{self, Client, host_of, text, without_port};
+use crate::http_server::{self, Client, text, without_port};
 use crate::routes::path::NormalPath;
 use crate::routes::{Backend, Protocol, Target};
 use tumen_env::telemetry::prometheus;
@@ -31,8 +31,7 @@ impl Proxy {
             let proxy = self.clone();
             async move {
                 let settings = &proxy.settings.current().settings;
-                let host = host_of(&request).unwrap_or_else(|| LOOPBACK.to_string());
-                let request = match Inbound::new(request, host, Client::plain(from)) {
+                let request = match Inbound::new(request, Client::plain(from), &proxy.env.clock) {
                     Ok(request) => request,
                     Err(error) => return error.into_response(),
                 };
@@ -64,21 +63,20 @@ impl Proxy {
         let respond = |request| {
             let proxy = self.clone();
             async move {
+                let request = match Inbound::new(request, Client::plain(from), &proxy.env.clock) {
+                    Ok(request) => request,
+                    Err(error) => return error.into_response(),
+                };
                 let (current, host) = (
                     proxy.settings.current(),
-                    host_of(&request).unwrap_or_default(),
+                    request.host().to_ascii_lowercase(),
                 );
                 let Some(at) = upstream_for(&current.settings.upstreams, first, &host) else {
                     return text(StatusCode::NOT_FOUND, "no service has this host\n");
                 };
-                match Inbound::new(request, host, Client::plain(from)) {
-                    Ok(request) => {
-                        proxy.gateways[&at]
-                            .forward(&current.backends[at], request)
-                            .await
-                    }
-                    Err(error) => error.into_response(),
-                }
+                proxy.gateways[&at]
+                    .forward(&current.backends[at], request)
+                    .await
             }
         };
         if let Err(error) = http_server::serve(&self.env, conn, tasks, respond).await {
@@ -116,20 +114,18 @@ fn upstream_for(upstreams: &[UpstreamSettings], first: usize, host: &str) -> Opt
 }
 
 pub(super) fn backend(service: &MeshService, addresses: Vec<String>, http2: bool) -> Backend {
-    let target = |address| Target {
-        address,
-        id: String::new(),
-    };
+    let target = |address| Target::new(address, String::new());
+    let targets = addresses.into_iter().map(target).collect();
     Backend {
-        namespace: service.namespace.as_str().into(),
-        service: service.name.clone(),
-        targets: addresses.into_iter().map(target).collect(),
         protocol: if http2 {
             Protocol::H2c
         } else {
             Protocol::Http1
         },
-        passes_host: true,
-        cookie: None,
+        ..Backend::plain(
+            service.namespace.as_str().into(),
+            service.name.clone(),
+            targets,
+        )
     }
 }

@@ -1,17 +1,18 @@
 //! Connects to the proxies of other services.
 
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::settings::{Current, SettingsFile};
 use super::traffic::{self, Direction};
 use super::{CONNECT_MAX, Proxy, copy, service_of};
-use crate::connector::{Connector, connect};
-use crate::routes::Protocol;
+use crate::connector::{ConnectError, Connector, Dial, Opened, connect, connect_watched};
+use tumen_env::net::watch::Watch;
 use tumen_env::{Conn, Env, timeout, tls};
 use tumen_model::job::connect::MeshService;
 
@@ -31,7 +32,8 @@ impl Upstream {
         }
     }
 
-    async fn open(&self, address: &str) -> Result<Conn, String> {
+    /// Secures a connection that is being opened.
+    async fn open(&self, conn: impl Future<Output = io::Result<Conn>>) -> Result<Conn, String> {
         let Self {
             env,
             settings,
@@ -39,9 +41,7 @@ impl Upstream {
         } = self;
         let start = env.clock.now();
         let connecting = async {
-            let conn = connect(env, address)
-                .await
-                .map_err(|error| error.to_string())?;
+            let conn = conn.await.map_err(|error| error.to_string())?;
             // No name is sent for an address, and the certificate is checked below.
             let name = ServerName::IpAddress(service.virtual_ip().into());
             let secured = tls::connect(conn, name, settings.current().client.clone()).await;
@@ -68,8 +68,16 @@ impl Upstream {
 }
 
 impl Connector for Upstream {
-    fn connect<'a>(&'a self, address: &'a str, _: Protocol) -> BoxFuture<'a, Result<Conn, String>> {
-        self.open(address).boxed()
+    fn connect<'a>(
+        &'a self,
+        dial: &'a Dial<'a>,
+        watch: Watch,
+    ) -> BoxFuture<'a, Result<Opened, ConnectError>> {
+        let opened = self.open(connect_watched(&self.env, dial, watch));
+        opened
+            .map_ok(|conn| dial.opened(conn))
+            .map_err(ConnectError::Failed)
+            .boxed()
     }
 }
 
@@ -82,7 +90,7 @@ impl Proxy {
             .balancer
             .order(&current.backends[at].targets, None, self.env.clock.now())
         {
-            match upstream.open(&target.address).await {
+            match upstream.open(connect(&self.env, &target.address)).await {
                 Ok(instance) => return copy(conn, instance).await,
                 Err(reason) => {
                     self.balancer.avoid(&target.address, self.env.clock.now());

@@ -7,7 +7,7 @@ use hyper::Request;
 use hyper::body::Incoming;
 
 use super::*;
-use crate::http_server::{self, host_of};
+use crate::http_server;
 use tumen_env::net::http1;
 
 const ALL: &str = "traefik.http.routers.web.rule=PathPrefix(`/`)";
@@ -116,7 +116,11 @@ async fn large_bodies_stream_in_both_directions_at_once() {
             drop(listener);
             let echo = |request: Request<Incoming>| async move {
                 assert_eq!(request.version() == hyper::Version::HTTP_2, scheme == "h2c");
-                assert_eq!(host_of(&request).unwrap(), "shop.example");
+                let host = request
+                    .headers()
+                    .get("host")
+                    .map(|host| host.to_str().unwrap());
+                assert_eq!(request.uri().host().or(host), Some("shop.example"));
                 hyper::Response::new(Body::new(request.into_body()))
             };
             http_server::serve(&env, conn, &tasks, echo).await
