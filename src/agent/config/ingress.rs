@@ -2,15 +2,11 @@
 
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use super::values::ConfigReader;
 use tumen_model::traffic::EntryPoint;
-use tumen_proxy::ingress::{AcmeConfig, Challenge, ConnLimits, DnsWebhook};
+use tumen_proxy::ingress::{AcmeConfig, ConnLimits};
 use tumen_proxy::routes::tcp::entry_point;
-
-const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
-const DNS_DELAY: Duration = Duration::from_secs(60);
 
 /// Where requests from outside of the cluster arrive, and where their certificates come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,19 +28,10 @@ impl ConfigReader<'_> {
     /// `address`: that of the agent.
     pub(super) fn ingress(&mut self, address: IpAddr) -> IngressConfig {
         let entry_points = self.entry_points();
-        let email = self.text("client.ingress.acme.email");
-        let directory = self.text("client.ingress.acme.directory");
-        let directory = directory.or(email.is_some().then(|| LETS_ENCRYPT.to_string()));
-        let challenge = self.challenge();
         IngressConfig {
             address,
             entry_points,
-            acme: directory.map(|directory| AcmeConfig {
-                directory,
-                email: email.unwrap_or_default(),
-                trusted: Vec::new(),
-                challenge,
-            }),
+            acme: self.acme(),
             acme_ca_file: self.text("client.ingress.acme.ca_file").map(Into::into),
             backend_ca_file: self.text("client.ingress.backend_ca_file").map(Into::into),
             backend_tls_skip_verify: self.bool("client.ingress.backend_tls_skip_verify", false),
@@ -90,35 +77,5 @@ impl ConfigReader<'_> {
             is_udp: false,
         });
         all.filter(|entry| entry.port > 0).collect()
-    }
-
-    fn challenge(&mut self) -> Challenge {
-        let key = "client.ingress.acme.challenge";
-        match (self.text(key).as_deref(), self.dns_webhook()) {
-            (None | Some("dns-01"), Some(webhook)) => return Challenge::Dns(webhook),
-            (Some("tls-alpn-01"), _) => return Challenge::TlsAlpn,
-            (None | Some("http-01"), _) => {}
-            (Some("dns-01"), None) => self.reject(key, ": dns-01 needs a dns_webhook"),
-            (Some(_), _) => self.reject_value(key, "http-01, tls-alpn-01 or dns-01"),
-        }
-        Challenge::Http
-    }
-
-    fn dns_webhook(&mut self) -> Option<DnsWebhook> {
-        let key = "client.ingress.acme.dns_webhook";
-        let url = self.text(key)?;
-        let is_valid =
-            |url: url::Url| matches!(url.scheme(), "http" | "https") && url.password().is_none();
-        if !url.parse().is_ok_and(is_valid) {
-            self.reject_value(
-                key,
-                "an HTTP or HTTPS URL; a password belongs in dns_webhook_auth",
-            );
-        }
-        Some(DnsWebhook {
-            url,
-            credentials: self.text("client.ingress.acme.dns_webhook_auth"),
-            delay: self.duration("client.ingress.acme.dns_delay", DNS_DELAY),
-        })
     }
 }

@@ -5,6 +5,7 @@
 //! rest of the agent reads no files, flags or environment variables for its configuration.
 
 mod acl;
+mod acme;
 mod addresses;
 mod artifact;
 mod audit;

@@ -13,12 +13,13 @@ use instant_acme::{ChallengeType, KeyAuthorization};
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
-use super::acme::{Acme, read_item};
+use super::acme::{Acme, AcmeError};
+use super::variables::{self, to_items};
 use tumen_env::Env;
 use tumen_env::net::fetch::{Fetch, Limits};
 use tumen_env::tls::{self, Hello, Identity, Lifetime, ServerConfig};
-use tumen_model::operation::VariableWrite;
-use tumen_rpc::api::Api;
+use tumen_model::error_chain;
+use tumen_rpc::api::{Api, ApiError};
 
 /// Below it, each variable has the item `answer` for one challenge.
 const CHALLENGES: &str = "ingress/acme/challenges/";
@@ -109,11 +110,11 @@ impl Challenge {
 }
 
 impl Answer<'_> {
-    pub(super) async fn publish(&self, acme: &Acme) -> Result<(), String> {
+    pub(super) async fn publish(&self, acme: &Acme) -> Result<(), AcmeError> {
         match self {
-            Self::Variable { path, value } => {
-                acme.put(path, &[("answer", value.clone())], None).await
-            }
+            Self::Variable { path, value } => Ok(acme
+                .put(path, None, to_items([("answer", value.clone())]))
+                .await?),
             Self::Record {
                 webhook,
                 name,
@@ -122,9 +123,9 @@ impl Answer<'_> {
         }
     }
 
-    pub(super) async fn remove(&self, acme: &Acme) -> Result<(), String> {
+    pub(super) async fn remove(&self, acme: &Acme) -> Result<(), AcmeError> {
         match self {
-            Self::Variable { path, .. } => acme.write(path, VariableWrite::Delete).await.map(drop),
+            Self::Variable { path, .. } => Ok(acme.delete(path).await?),
             Self::Record {
                 webhook,
                 name,
@@ -135,7 +136,13 @@ impl Answer<'_> {
 }
 
 impl DnsWebhook {
-    async fn post(&self, env: &Env, action: &str, name: &str, value: &str) -> Result<(), String> {
+    async fn post(
+        &self,
+        env: &Env,
+        action: &str,
+        name: &str,
+        value: &str,
+    ) -> Result<(), AcmeError> {
         let url = format!("{}/{action}", self.url.trim_end_matches('/'));
         let mut headers = vec![(CONTENT_TYPE, "application/json".to_string())];
         if let Some(credentials) = &self.credentials {
@@ -156,9 +163,9 @@ impl DnsWebhook {
             },
             ..Fetch::default()
         };
-        match fetch.send(env).await? {
+        match fetch.send(env).await.map_err(AcmeError::Webhook)? {
             (status, _) if status.is_success() => Ok(()),
-            (status, _) => Err(format!("{url} responded with {status}")),
+            (status, _) => Err(AcmeError::Webhook(format!("{url} responded with {status}"))),
         }
     }
 }
@@ -168,6 +175,10 @@ fn path_for_host(host: &str) -> String {
     format!("{CHALLENGES}hosts/{:x}", Sha256::digest(host))
 }
 
+async fn stored_answer(api: &dyn Api, path: &str) -> Result<Option<String>, ApiError> {
+    Ok(variables::items(api, path).await?.0.remove("answer"))
+}
+
 /// The answer for HTTP-01, if there is a challenge with this token.
 pub(super) async fn http_answer(api: &dyn Api, token: &str) -> Option<String> {
     let is_token = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
@@ -175,7 +186,7 @@ pub(super) async fn http_answer(api: &dyn Api, token: &str) -> Option<String> {
         return None;
     }
     let path = format!("{CHALLENGES}{token}");
-    read_item(api, &path, "answer").await.ok().flatten()
+    stored_answer(api, &path).await.ok().flatten()
 }
 
 /// The configuration that answers TLS-ALPN-01, if the client asks for that and its host has a challenge.
@@ -187,7 +198,8 @@ pub(super) async fn tls_answer(
     if hello.protocols != [ALPN] {
         return Ok(None);
     }
-    let Some(answer) = read_item(api, &path_for_host(&hello.host), "answer").await? else {
+    let answer = stored_answer(api, &path_for_host(&hello.host)).await;
+    let Some(answer) = answer.map_err(|error| error_chain(&error))? else {
         return Ok(None);
     };
     let identity = Identity::for_challenge(&hello.host, &answer, Lifetime::days(now, 1));

@@ -13,6 +13,7 @@ mod request;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod variables;
 
 use std::path::Path;
 use std::pin::pin;
@@ -35,7 +36,7 @@ use tumen_model::traffic::EntryPoint;
 use tumen_rpc::api::{Api, read};
 
 use acme::Acme;
-pub use acme::AcmeConfig;
+pub use acme::{AcmeConfig, ExternalAccount, is_public_directory};
 use certificates::Certificates;
 pub use challenge::{Challenge, DnsWebhook};
 use changes::Changes;
@@ -144,17 +145,12 @@ impl Ingress {
     /// Follows the certificates in the cluster, and orders those that are missing.
     fn provide_certificates(self: &Arc<Self>, acme: Option<AcmeConfig>) {
         let own = self.clone();
-        let follow = async move { own.certificates.follow(&own.env, &own.api).await };
+        let follow = async move { own.certificates.stored.follow(&own.env, &own.api).await };
         self.tasks.spawn_cancellable("ingress certificates", follow);
         if let Some(config) = acme {
-            let acme = Acme {
-                env: self.env.clone(),
-                api: self.api.clone(),
-                config: Arc::new(config),
-                certificates: self.certificates.clone(),
-                routes: self.routes.subscribe(),
-            };
-            self.tasks.spawn_cancellable("ingress acme", acme.run());
+            let acme = Acme::new(&self.env, &self.api, config, &self.certificates);
+            self.tasks
+                .spawn_cancellable("ingress acme", acme.run(self.routes.subscribe()));
         }
     }
 

@@ -20,8 +20,10 @@ impl Routes {
             .terminating()
             .map(|route| (&route.rule, &route.domains, &route.backend));
         let hosts = http.chain(tcp).flat_map(|(rule, domains, backend)| {
-            let wildcards = domains.iter().filter(|name| name.starts_with("*."));
-            self.permitted(backend, wildcards.map(String::as_str).chain(rule.hosts()))
+            self.permitted(
+                backend,
+                domains.iter().map(String::as_str).chain(rule.hosts()),
+            )
         });
         let is_public = |host: &&str| {
             let is_ip = host.parse::<std::net::IpAddr>().is_ok();

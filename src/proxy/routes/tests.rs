@@ -303,7 +303,7 @@ fn connections_are_routed_by_port_and_host() {
     }
     assert_eq!(
         Vec::from_iter(routes.certified_hosts()),
-        ["*.example.org", "db.example"]
+        ["*.example.org", "db.example", "example.org"]
     );
 }
 

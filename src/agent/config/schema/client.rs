@@ -427,6 +427,26 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
         Supported("The certificate of the CA's own server, if the machine does not trust it."),
     ),
     (
+        "client.ingress.acme.eab_kid",
+        Supported("The key ID for external account binding, which some CAs require."),
+    ),
+    (
+        "client.ingress.acme.eab_hmac_key",
+        Supported("The key for it, in Base64."),
+    ),
+    (
+        "client.ingress.acme.private_names",
+        Supported(
+            "Whether names such as `db.internal` are ordered. Default: `true`, unless `directory` is that of a known public CA.",
+        ),
+    ),
+    (
+        "client.ingress.acme.require_certresolver",
+        Supported(
+            "Orders certificates only for routers with `tls.certresolver`, as Traefik does. Default `false`.",
+        ),
+    ),
+    (
         "client.ingress.acme.challenge",
         Supported(
             "How the CA checks hosts: `http-01`, `tls-alpn-01` or `dns-01`. Default: `dns-01` with a `dns_webhook`, else `http-01`.",
