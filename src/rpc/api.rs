@@ -269,6 +269,8 @@ pub enum Read {
     /// result may change without a new index, because gossip decides which servers are alive. →
     /// [`Body::Catalog`]
     Catalog(#[serde(with = "VariantSince::<6>")] CatalogQuery),
+    /// Whether a job exists, is not stopped, and is no batch job. → [`Body::JobIsMeantToRun`]
+    JobIsMeantToRun(#[serde(with = "VariantSince::<6>")] JobKey),
 }
 
 /// The response to a [`Query`].
@@ -339,6 +341,7 @@ pub enum Body {
     Permit(#[serde(with = "VariantSince::<6>")] Permit),
     AclSetting(#[serde(with = "VariantSince::<6>")] bool),
     Catalog(#[serde(with = "VariantSince::<6>")] Listing),
+    JobIsMeantToRun(#[serde(with = "VariantSince::<6>")] bool),
 }
 
 /// The Raft cluster as one server sees it.

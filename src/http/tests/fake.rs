@@ -363,6 +363,7 @@ impl Fake {
             Read::Deployment(id) => {
                 Body::Deployment(state.deployments.iter().find(|d| d.id == id).cloned())
             }
+            Read::JobIsMeantToRun(_) => Body::JobIsMeantToRun(false),
             Read::JobServices(_) | Read::AllocServices(_) => Body::Services(Vec::new()),
             Read::Services { .. } | Read::Service { .. } => Body::Services(Vec::new()),
             Read::SchedulerConfig => Body::SchedulerConfig(Default::default()),

@@ -78,6 +78,7 @@ reads! {
     job_allocs(key: JobKey) -> Vec<Arc<Allocation>> = JobAllocs(key) => Allocs;
     job_evals(key: JobKey) -> Vec<Arc<Evaluation>> = JobEvals(key) => Evals;
     job_deployments(key: JobKey) -> Vec<Arc<Deployment>> = JobDeployments(key) => Deployments;
+    job_is_meant_to_run(key: JobKey) -> bool = JobIsMeantToRun(key) => JobIsMeantToRun;
     job_services(key: JobKey) -> Vec<ServiceRegistration> = JobServices(key) => Services;
     nodes() -> Vec<Arc<Node>> = Nodes => Nodes;
     node(id: NodeId) -> Option<Arc<Node>> = Node(id) => Node;

@@ -119,6 +119,7 @@ fn of_read(view: &Snapshot, query: &Query) -> Access {
         | Read::JobEvals(key)
         | Read::JobDeployments(key)
         | Read::JobServices(key)
+        | Read::JobIsMeantToRun(key)
         | Read::Rollout(key, _)
         | Read::ScalingEvents(key) => job(key, purpose(C::ReadJob)),
         Read::Allocs { namespace }

@@ -26,6 +26,8 @@ pub(super) fn reads(view: &Snapshot, node: NodeId, read: &Read) -> bool {
         Read::Service { .. } | Read::Services { .. } | Read::Catalog(_) => true,
         // Its ingress says why it does not reach a service of the mesh.
         Read::Sources(_) => has_ingress(view, node),
+        // Its ingress keeps the hosts of a job that has lost its instances.
+        Read::JobIsMeantToRun(_) => has_ingress(view, node),
         Read::Variables {
             namespace: Some(namespace),
             prefix: path,

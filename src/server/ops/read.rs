@@ -165,7 +165,7 @@ fn keys(ctx: &Ctx, read: &Read) -> Vec<Key> {
         Read::Jobs { .. } => vec![Key::Table(Table::Jobs), Key::Table(Table::Allocs)],
         Read::Job(key) | Read::JobVersions(key) => vec![Key::Job(key.clone())],
         Read::JobSubmission { key, .. } => vec![Key::Job(key.clone())],
-        Read::ScalingEvents(key) => vec![Key::Job(key.clone())],
+        Read::ScalingEvents(key) | Read::JobIsMeantToRun(key) => vec![Key::Job(key.clone())],
         Read::JobSummary(key) => vec![Key::Job(key.clone()), Key::JobAllocs(key.clone())],
         Read::JobAllocs(key) => vec![Key::JobAllocs(key.clone())],
         Read::JobEvals(key) => vec![Key::JobEvals(key.clone())],
@@ -268,6 +268,10 @@ async fn body(
         Read::JobAllocs(key) => Body::Allocs(view.allocs_of_job(key)),
         Read::JobEvals(key) => Body::Evals(view.evals_of_job(key)),
         Read::JobDeployments(key) => Body::Deployments(view.deployments_of_job(key)),
+        Read::JobIsMeantToRun(key) => Body::JobIsMeantToRun(
+            view.job(key)
+                .is_some_and(|job| !job.stop && !job.spec.kind.is_batch()),
+        ),
         Read::JobServices(key) => Body::Services(view.services_of_job(key)),
         Read::Nodes => Body::Nodes(view.nodes()),
         Read::Node(id) => Body::Node(view.node(*id)),
