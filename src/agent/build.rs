@@ -129,7 +129,7 @@ impl Agent {
         let name_server = client.as_ref().and_then(|client| {
             name_server::start(own, client, &node_api, &local, gateways, process)
         });
-        let ingress = ingress::start(own, &node_api, process).await?;
+        let ingress = ingress::start(own, client.as_ref(), &node_api, process).await?;
         let issuer = builder.issuer(server.as_ref());
         let (tunnels, from_regions) = federation::tunnel_listener(builder.addrs.rpc);
         let regions = (&peers.federation, tunnels);

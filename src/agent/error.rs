@@ -43,6 +43,8 @@ pub enum BuildError {
         #[source]
         source: FsError,
     },
+    #[error("the file of the ingress cannot be used")]
+    IngressFile(#[from] crate::ingress_file::IngressFileError),
     #[error("TLS setup failed")]
     Tls(#[from] TlsError),
     #[error("could not open the audit log `{}`", .path.display())]

@@ -5,19 +5,23 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
+use tumen_client::Client;
 use tumen_env::tls::{self, FileError, PemFile};
 use tumen_env::{Env, Listener, TaskSet};
 use tumen_proxy::ingress::{self, Settings};
+use tumen_proxy::routes::{Definitions, Entry};
 use tumen_rpc::Api;
 
 use super::config::{Config, IngressConfig};
 use super::error::BuildError;
+use super::ingress_file::IngressFile;
 use super::subsystem::Subsystem;
 use super::tls::TlsError;
 
 /// Serves requests on the configured ports. `api` is that of the node.
 pub(super) async fn start(
     (config, env): (&Config, &Env),
+    client: Option<&Client>,
     api: &Arc<dyn Api>,
     process: &CancellationToken,
 ) -> Result<Option<Subsystem>, BuildError> {
@@ -32,6 +36,18 @@ pub(super) async fn start(
     }
     let token = process.child_token();
     let tasks = TaskSet::new(token.clone());
+    if let Some((path, client)) = ingress.file.clone().zip(client.cloned()) {
+        let entries = ingress.entry_points.iter().map(Entry::from).collect();
+        let file = IngressFile {
+            env: env.clone(),
+            path,
+            entries,
+        };
+        settings.file.send_replace(file.read()?);
+        let publish =
+            move |new: &Definitions| client.set_attribute(Definitions::ATTRIBUTE, new.names());
+        tasks.spawn_cancellable("ingress file", file.follow(settings.file.clone(), publish));
+    }
     let run = ingress::run(env.clone(), api.clone(), settings, tasks);
     let start = || Subsystem::start("ingress", token, process, run);
     Ok(Some(env.ingress_runtime.enter(start)))

@@ -28,6 +28,7 @@ pub mod config;
 mod dirs;
 mod error;
 mod ingress;
+mod ingress_file;
 mod inspect;
 mod join;
 mod keys;

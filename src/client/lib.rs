@@ -42,6 +42,7 @@ pub mod task;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -162,6 +163,8 @@ pub struct Client {
     registration: Registration,
     meta: Arc<NodeMeta>,
     volumes: Arc<CreatedVolumes>,
+    /// What the agent knows about the node.
+    agent_attributes: watch::Sender<BTreeMap<String, String>>,
 }
 
 impl Client {
@@ -234,6 +237,7 @@ impl Client {
             registered,
             last_index,
         };
+        let agent_attributes = watch::Sender::default();
         let updater = NodeUpdater {
             env,
             config,
@@ -244,6 +248,7 @@ impl Client {
             volumes: volumes.clone(),
             gossip_transport: deps.gossip_transport,
             vault: vault_attributes,
+            of_agent: agent_attributes.subscribe(),
             registration: registration.clone(),
             node,
         };
@@ -259,9 +264,16 @@ impl Client {
             registration,
             meta,
             volumes,
+            agent_attributes,
         };
         client.spawn_loops(identity, poller, updater);
         Ok(client)
+    }
+
+    /// Gives the node an attribute, until the agent ends.
+    pub fn set_attribute(&self, name: &str, value: String) {
+        self.agent_attributes
+            .send_modify(|all| drop(all.insert(name.to_string(), value)));
     }
 
     fn spawn_loops(&self, identity: Identity, poller: AllocPoller, updater: NodeUpdater) {

@@ -35,6 +35,7 @@ use hcl_edit::structure::{Block, Body, Structure};
 use serde_json::Value as Json;
 
 pub use diag::{Diagnostic, Location, Position, Severity, Source};
+pub use funcs::yaml::{YamlError, yaml_texts};
 pub use values::values;
 pub use variables::{ENV_PREFIX, Variables};
 

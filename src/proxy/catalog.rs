@@ -177,6 +177,8 @@ pub(super) mod testing {
         pub are_old: std::sync::atomic::AtomicBool,
         pub unreachable: std::sync::atomic::AtomicBool,
         namespaces: tokio::sync::watch::Sender<(Index, Option<Namespaces>)>,
+        /// Whether all jobs are stopped. It changes once.
+        pub stopped: tokio::sync::watch::Sender<bool>,
     }
 
     type Namespaces = Result<Vec<tumen_model::namespace::NamespaceSpec>, ApiError>;
@@ -200,6 +202,17 @@ pub(super) mod testing {
             })
         }
 
+        async fn read_job(&self, min_index: Index) -> Result<QueryResponse, ApiError> {
+            let mut stopped = self.stopped.subscribe();
+            let is_stopped = *stopped.wait_for(|is| *is || min_index == 0).await.unwrap();
+            Ok(QueryResponse {
+                index: 1 + Index::from(is_stopped),
+                known_leader: true,
+                last_contact: Duration::ZERO,
+                body: Body::JobIsMeantToRun(!is_stopped),
+            })
+        }
+
         pub fn set(&self, services: Vec<ServiceRegistration>) {
             self.services.send_modify(|known| {
                 *known = (known.0 + 1, services);
@@ -219,6 +232,7 @@ pub(super) mod testing {
                 Read::Catalog(asked) => asked.scope.namespace().cloned().zip(asked.name),
                 Read::Service { namespace, name } => Some((namespace, name)),
                 Read::Services { .. } => None,
+                Read::JobIsMeantToRun(_) => return self.read_job(query.min_index).boxed(),
                 Read::Namespaces => return self.read_namespaces(query.min_index).boxed(),
                 other => panic!("unexpected read: {other:?}"),
             };

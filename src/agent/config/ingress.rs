@@ -21,6 +21,8 @@ pub struct IngressConfig {
     /// With the authorities of instances that speak HTTPS.
     pub backend_ca_file: Option<PathBuf>,
     pub backend_tls_skip_verify: bool,
+    /// With what tags call `NAME@file`.
+    pub file: Option<PathBuf>,
     pub limits: ConnLimits,
 }
 
@@ -35,6 +37,7 @@ impl ConfigReader<'_> {
             acme_ca_file: self.text("client.ingress.acme.ca_file").map(Into::into),
             backend_ca_file: self.text("client.ingress.backend_ca_file").map(Into::into),
             backend_tls_skip_verify: self.bool("client.ingress.backend_tls_skip_verify", false),
+            file: self.text("client.ingress.file").map(Into::into),
             limits: self.ingress_limits(),
         }
     }

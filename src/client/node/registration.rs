@@ -136,6 +136,7 @@ pub(crate) struct NodeUpdater {
     pub(crate) networks: Arc<Networks>,
     pub(crate) gossip_transport: watch::Receiver<GossipTransport>,
     pub(crate) vault: watch::Receiver<VaultAttributes>,
+    pub(crate) of_agent: watch::Receiver<BTreeMap<String, String>>,
     pub(crate) registration: Registration,
     pub(crate) node: watch::Sender<Arc<Node>>,
 }
@@ -153,6 +154,7 @@ impl NodeUpdater {
                 Ok(()) = volume_changes.changed() => {}
                 Ok(()) = self.gossip_transport.changed() => {}
                 Ok(()) = self.vault.changed() => {}
+                Ok(()) = self.of_agent.changed() => {}
                 () = self.env.clock.sleep(FINGERPRINT_INTERVAL) => {}
             }
             if token.run_until_cancelled(self.update()).await.is_none() {
@@ -167,6 +169,7 @@ impl NodeUpdater {
         let mut node =
             fingerprint_node(env, &self.config, sources, &self.drivers, self.identity).await;
         add_attributes(&mut node, &self.vault.borrow());
+        add_attributes(&mut node, &self.of_agent.borrow());
         if let Some(transport) = self.gossip_transport.borrow().attribute() {
             node.attributes.insert(
                 GOSSIP_TRANSPORT_ATTRIBUTE.to_string(),

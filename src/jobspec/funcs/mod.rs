@@ -12,7 +12,7 @@ mod hash;
 mod net;
 mod numeric;
 mod text;
-mod yaml;
+pub(super) mod yaml;
 
 use super::HostAccess;
 use super::value::{MAP_NODE_BYTES, Number, Value};

@@ -4,7 +4,7 @@
 //! is used instead. The emitter of `libyaml-safer` breaks lines and quotes like Go's port of
 //! libyaml.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -38,7 +38,7 @@ pub(super) static TABLE: &[Function] = &[
         name: "yamldecode",
         params: &[Param("src", Kind::String)],
         rest: None,
-        run: |a, _| decode(text(&a[0])),
+        run: |a, _| decode(text(&a[0]), false),
     },
 ];
 
@@ -107,16 +107,43 @@ fn plain_text(value: &Value) -> String {
     value.to_text().unwrap_or_else(|| "null".to_string())
 }
 
-fn decode(source: &str) -> Result<Value, CallError> {
+/// Why a text is not YAML.
+#[derive(Debug, PartialEq, Eq)]
+pub struct YamlError(String);
+
+impl std::fmt::Display for YamlError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for YamlError {}
+
+/// Reads a configuration file of another program: scalars stay as they are written, and a key may not
+/// be repeated.
+pub fn yaml_texts(source: &str) -> Result<serde_json::Value, YamlError> {
+    match decode(source, true) {
+        Ok(value) => Ok(value.to_json()),
+        Err(CallError::Failed(reason)) => Err(YamlError(reason)),
+        Err(other) => Err(YamlError(format!("{other:?}"))),
+    }
+}
+
+fn decode(source: &str, keeps_text: bool) -> Result<Value, CallError> {
     check_document(source, &[':', '?', '{'], &[',', '-', '['])?;
     let mut decoder = Decoder {
         parser: Parser::new_from_str(source),
         anchors: BTreeMap::new(),
         copied: 0,
+        keeps_text,
     };
     decoder.next()?; // the start of the stream
     if decoder.next()? == Event::StreamEnd {
-        return failed("missing start of document");
+        return if keeps_text {
+            Ok(Value::Null)
+        } else {
+            failed("missing start of document")
+        };
     }
     let first = decoder.next()?;
     let value = decoder.value(first, 0)?;
@@ -134,6 +161,8 @@ struct Decoder<'t> {
     anchors: BTreeMap<usize, Value>,
     /// The bytes of all values copied for anchors and aliases, at most [`TEXT_MAX`].
     copied: usize,
+    /// As for [`yaml_texts`].
+    keeps_text: bool,
 }
 
 impl<'t> Decoder<'t> {
@@ -155,6 +184,7 @@ impl<'t> Decoder<'t> {
             return failed(format!("nested deeper than {DEPTH_MAX} levels"));
         }
         let (anchor, value) = match event {
+            Event::Scalar(text, _, anchor, _) if self.keeps_text => (anchor, Value::text(text)),
             Event::Scalar(text, style, anchor, tag) => {
                 (anchor, scalar(tag.as_deref(), &text, style)?)
             }
@@ -187,7 +217,7 @@ impl<'t> Decoder<'t> {
     }
 
     fn object(&mut self, depth: usize) -> Result<Value, CallError> {
-        let mut entries = BTreeMap::new();
+        let (mut entries, mut own) = (BTreeMap::new(), BTreeSet::new());
         loop {
             let (text, style, tag) = match self.next()? {
                 Event::MappingEnd => return Ok(Value::Object(entries)),
@@ -202,6 +232,13 @@ impl<'t> Decoder<'t> {
             };
             if merges {
                 merge(&mut entries, value)?;
+                continue;
+            }
+            if self.keeps_text {
+                if !own.insert(text.clone()) {
+                    return failed(format!("the key {text:?} is there twice"));
+                }
+                entries.insert(text.into_owned(), value);
                 continue;
             }
             match scalar(tag.as_deref(), &text, style)?.to_text() {
@@ -506,7 +543,7 @@ mod tests {
     #[test]
     fn documents_are_decoded_as_in_nomad() {
         for (yaml, json) in DECODED_BY_GO {
-            let value = decode(yaml).map(|value| value.to_json().to_string());
+            let value = decode(yaml, false).map(|value| value.to_json().to_string());
             assert_eq!(value, Ok(json.to_string()), "{yaml}");
         }
     }
@@ -539,7 +576,7 @@ mod tests {
             ("a: [1, 2", "on line 2, column 1: "),
             ("a: *x", "on line 1, column"),
         ] {
-            match decode(yaml) {
+            match decode(yaml, false) {
                 Err(CallError::Failed(why)) => assert!(why.starts_with(expected), "{yaml}: {why}"),
                 other => panic!("{yaml}: {other:?}"),
             }
@@ -566,7 +603,7 @@ mod tests {
             (deep, "nested deeper than 64 levels"),
             (nested, "on line 1, column 256: recursion limit exceeded"),
         ] {
-            assert_eq!(decode(&yaml), failed(expected));
+            assert_eq!(decode(&yaml, false), failed(expected));
         }
     }
 }

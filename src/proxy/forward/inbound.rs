@@ -168,9 +168,21 @@ impl Inbound {
         Ok(bytes)
     }
 
+    /// Whether its sender has used TLS, to the ingress or to a trusted proxy.
+    pub(crate) fn was_secure(&self) -> bool {
+        let said = || self.headers().get("x-forwarded-proto");
+        self.client.is_secure
+            || self.client.is_trusted && said().is_some_and(|one| one == "https" || one == "wss")
+    }
+
     pub(crate) fn for_rules(&self) -> rule::Request<'_> {
+        let port = self
+            .host()
+            .rsplit_once(':')
+            .and_then(|(_, port)| port.parse().ok());
         rule::Request {
             host: self.host_name(),
+            port: port.unwrap_or_else(|| if self.was_secure() { 443 } else { 80 }),
             method: self.method().as_str(),
             path: &self.path,
             query: self.parts.uri.query().unwrap_or_default(),

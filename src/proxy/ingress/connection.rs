@@ -9,8 +9,8 @@ use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use super::{Ingress, challenge};
 use crate::connector::connect;
 use crate::http_server::Client;
-use crate::routes::Backend;
 use crate::routes::tcp::{TcpRoute, TlsMode};
+use crate::routes::{Backend, Entry};
 use tumen_env::tls::{self, Hello, ServerConfig};
 use tumen_env::{Conn, timeout};
 use tumen_model::traffic::{self, EntryPoint};
@@ -23,7 +23,7 @@ const SILENT_MAX: Duration = Duration::from_millis(500);
 const TIMED_OUT: &str = "the TLS handshake timed out";
 
 impl Ingress {
-    pub(super) async fn serve(self: &Arc<Self>, entry: &EntryPoint, conn: Conn, addr: SocketAddr) {
+    pub(super) async fn serve(self: &Arc<Self>, entry: &Arc<Entry>, conn: Conn, addr: SocketAddr) {
         let is_secure = entry.name != EntryPoint::HTTP;
         let http = if is_secure {
             let dispatch = Box::pin(self.dispatch(entry, conn, addr));
@@ -43,7 +43,7 @@ impl Ingress {
                     is_secure,
                     is_trusted: self.limits.trusts(addr.ip()),
                 };
-                self.serve_http(conn, client).await;
+                self.serve_http(entry, conn, client).await;
             }
             Ok(None) => {}
             Err(reason) => tracing::debug!(
@@ -55,7 +55,7 @@ impl Ingress {
     /// Serves a connection, unless it is for HTTPS: then it is returned, decrypted.
     async fn dispatch(
         &self,
-        entry: &EntryPoint,
+        entry: &Entry,
         conn: Conn,
         from: SocketAddr,
     ) -> Result<Option<Conn>, String> {
@@ -89,7 +89,7 @@ impl Ingress {
     /// Reads the start of TLS, if a route may depend on it.
     async fn peek(
         &self,
-        entry: &EntryPoint,
+        entry: &Entry,
         conn: Conn,
         from: SocketAddr,
     ) -> Result<(Option<Hello>, Conn), String> {

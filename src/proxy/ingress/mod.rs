@@ -8,6 +8,7 @@ mod certificates;
 mod challenge;
 mod changes;
 mod connection;
+mod follow;
 mod owners;
 mod request;
 mod steps;
@@ -16,11 +17,8 @@ mod tests;
 mod variables;
 
 use std::path::Path;
-use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::StreamExt;
-use futures_util::stream::unfold;
 use hyper::header::HeaderValue;
 use tokio::sync::watch;
 
@@ -29,18 +27,17 @@ use super::connector::Direct;
 use super::forward::Forwarder;
 pub use super::gate::ConnLimits;
 use super::gate::Gate;
-use super::routes::{Problem, Routes};
+use super::routes::{Definitions, Entry, Routes};
 use tumen_env::tls::{ClientConfig, ServerConfig};
 use tumen_env::{Env, Listener, TaskSet};
 use tumen_model::traffic::EntryPoint;
-use tumen_rpc::api::{Api, read};
+use tumen_rpc::api::Api;
 
 use acme::Acme;
 pub use acme::{AcmeConfig, ExternalAccount, is_public_directory};
 use certificates::Certificates;
 pub use challenge::{Challenge, DnsWebhook};
-use changes::Changes;
-use owners::Owners;
+use follow::Sources;
 use steps::Steps;
 
 /// What all connections share.
@@ -70,6 +67,8 @@ pub struct Settings {
     pub acme: Option<AcmeConfig>,
     /// Verifies instances that speak HTTPS; `None`: with the authorities that the machine trusts.
     pub backend_tls: Option<ClientConfig>,
+    /// What tags call `NAME@file`.
+    pub file: watch::Sender<Definitions>,
     /// Those of each listener.
     pub limits: ConnLimits,
 }
@@ -100,48 +99,31 @@ pub async fn run(env: Env, api: Arc<dyn Api>, settings: Settings, tasks: TaskSet
         api,
         env,
     });
-    tasks.spawn_cancellable("ingress routes", ingress.clone().follow_services());
+    let sources = Sources {
+        env: ingress.env.clone(),
+        api: ingress.api.clone(),
+        file: settings.file.subscribe(),
+        tcp: entries().map(Entry::from).collect(),
+        udp: Vec::new(),
+    };
+    tasks.spawn_cancellable("ingress routes", sources.follow(ingress.routes.clone()));
     if entries().any(|entry| entry.name != EntryPoint::HTTP) {
         ingress.provide_certificates(settings.acme);
     }
     for (entry, listener) in settings.listeners {
         let name = format!("ingress port {}", entry.port);
-        tasks.spawn_cancellable(name, ingress.clone().accept(Arc::new(entry), listener));
+        tasks.spawn_cancellable(
+            name,
+            ingress
+                .clone()
+                .accept(Arc::new(Entry::from(&entry)), listener),
+        );
     }
     tasks.token().cancelled().await;
     tasks.wait_all().await;
 }
 
 impl Ingress {
-    /// Updates the routes whenever a service or the hosts of a namespace have changed. There are none
-    /// until both are known.
-    async fn follow_services(self: Arc<Self>) {
-        let mut changes = Changes::new(&self.env, self.api.clone(), read::services(None));
-        // First, since it shows that the servers know this node: see `Owners`.
-        let mut services = changes.next().await;
-        let mut owners = Owners::new(&self.env, self.api.clone());
-        let mut hosts = owners.next().await;
-        // As streams, neither read begins anew when the other one ends.
-        let mut new_services = pin!(unfold(changes, async |mut changes| Some((
-            changes.next().await,
-            changes
-        ))));
-        let mut new_hosts = pin!(unfold(owners, async |mut owners| Some((
-            owners.next().await,
-            owners
-        ))));
-        loop {
-            let routes = Arc::new(Routes::with_owners(&services, hosts.clone()));
-            let before = self.routes.send_replace(routes.clone());
-            report(&before, &routes);
-            tokio::select! {
-                biased;
-                Some(new) = new_hosts.next() => hosts = new,
-                Some(new) = new_services.next() => services = new,
-            }
-        }
-    }
-
     /// Follows the certificates in the cluster, and orders those that are missing.
     fn provide_certificates(self: &Arc<Self>, acme: Option<AcmeConfig>) {
         let own = self.clone();
@@ -154,7 +136,7 @@ impl Ingress {
         }
     }
 
-    async fn accept(self: Arc<Self>, entry: Arc<EntryPoint>, listener: Box<dyn Listener>) {
+    async fn accept(self: Arc<Self>, entry: Arc<Entry>, listener: Box<dyn Listener>) {
         let gate = Gate::new(&self.env, listener, self.limits.clone());
         loop {
             let (conn, from) = gate.accept().await;
@@ -163,16 +145,5 @@ impl Ingress {
                 ingress.serve(&entry, conn, from).await;
             });
         }
-    }
-}
-
-/// Logs which tags have no effect, once for each.
-fn report(before: &Routes, now: &Routes) {
-    let is_new = |problem: &&Problem| !before.problems.contains(problem);
-    for problem in now.problems.iter().filter(is_new) {
-        tracing::warn!(
-            target: "ingress", service = %problem.service, namespace = %problem.namespace,
-            reason = %problem.reason, "a service has no route for its tags"
-        );
     }
 }

@@ -58,6 +58,6 @@ impl Owners {
 }
 
 /// Whether a server does not permit the read, or does not have it.
-fn is_refusal(error: &ApiError) -> bool {
+pub(super) fn is_refusal(error: &ApiError) -> bool {
     matches!(error, ApiError::Denied | ApiError::BadRequest(_))
 }

@@ -1,6 +1,7 @@
 //! Finds the route of an HTTP request, and responds to it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Redirect};
@@ -11,19 +12,33 @@ use super::steps::Next;
 use super::{Ingress, challenge};
 use crate::forward::Inbound;
 use crate::http_server::{self, Client, text};
-use crate::routes::Found;
-use tumen_env::Conn;
+use crate::routes::{Entry, Found, Routes};
+use tumen_env::{Conn, timeout};
 use tumen_model::traffic;
 
+/// For this long after a route has lost its last instance, its requests wait for another one: when a
+/// canary is promoted, the old instance may leave before the new one has its tags.
+const HANDOVER_MAX: Duration = Duration::from_secs(2);
+
 impl Ingress {
-    pub(super) async fn serve_http(self: &Arc<Self>, conn: Conn, client: Client) {
-        let respond = |request| self.clone().handle(request, client);
+    pub(super) async fn serve_http(
+        self: &Arc<Self>,
+        entry: &Arc<Entry>,
+        conn: Conn,
+        client: Client,
+    ) {
+        let respond = |request| self.clone().handle(entry.clone(), request, client);
         if let Err(error) = http_server::serve(&self.env, conn, &self.tasks, respond).await {
             tracing::debug!(target: "ingress", client = %client.addr, %error, "connection failed");
         }
     }
 
-    async fn handle(self: Arc<Self>, request: Request<Incoming>, client: Client) -> Response<Body> {
+    async fn handle(
+        self: Arc<Self>,
+        entry: Arc<Entry>,
+        request: Request<Incoming>,
+        client: Client,
+    ) -> Response<Body> {
         let mut request = match Inbound::new(request, client, &self.env.clock) {
             Ok(request) => request,
             Err(error) => return error.into_response(),
@@ -35,10 +50,21 @@ impl Ingress {
         {
             return answer.into_response();
         }
-        let routes = self.routes.borrow().clone();
-        let route = match routes.find(&request.for_rules(), client.is_secure) {
+        let mut routes = self.routes.borrow().clone();
+        let found = loop {
+            let found = find(&routes, &entry, &request);
+            let Found::Route(route) = &found else {
+                break found;
+            };
+            match route.absent_since() {
+                Some(since) if self.wait_for_change(&routes, since + HANDOVER_MAX).await => {}
+                _ => break found,
+            }
+            routes = self.routes.borrow().clone();
+        };
+        let route = match found {
             Found::Route(route) => route,
-            Found::OnlySecure => return self.redirect(&request),
+            Found::OnlySecure => return self.redirect(&entry, &request),
             Found::Refused => {
                 let reason = "a tag for this request is not supported: see the page of services\n";
                 return text(StatusCode::SERVICE_UNAVAILABLE, reason);
@@ -68,9 +94,29 @@ impl Ingress {
         response
     }
 
+    /// Returns whether there are other routes than these by the deadline.
+    async fn wait_for_change(&self, routes: &Arc<Routes>, deadline: tokio::time::Instant) -> bool {
+        let left = deadline.saturating_duration_since(self.env.clock.now());
+        let mut current = self.routes.subscribe();
+        let changed = async {
+            current
+                .wait_for(|new| !Arc::ptr_eq(new, routes))
+                .await
+                .is_ok()
+        };
+        !left.is_zero()
+            && timeout(&*self.env.clock, left, changed)
+                .await
+                .unwrap_or(false)
+    }
+
     /// Sends a client to the same URL with TLS.
-    fn redirect(&self, request: &Inbound) -> Response<Body> {
-        let Some(port) = self.https_port else {
+    fn redirect(&self, entry: &Entry, request: &Inbound) -> Response<Body> {
+        let port = match entry.name.as_str() {
+            traffic::EntryPoint::HTTP => self.https_port,
+            _ => Some(entry.port),
+        };
+        let Some(port) = port else {
             return text(StatusCode::NOT_FOUND, "404 page not found\n");
         };
         let port = match port {
@@ -79,5 +125,20 @@ impl Ingress {
         };
         let (host, target) = (request.host_name(), request.target());
         Redirect::permanent(&format!("https://{host}{port}{target}")).into_response()
+    }
+}
+
+/// A request that a trusted proxy has decrypted takes a route with TLS, unless the route has options for
+/// the handshake, which the ingress has not seen.
+fn find<'r>(routes: &'r Routes, entry: &Entry, request: &Inbound) -> Found<'r> {
+    let wanted = request.for_rules();
+    match routes.find_at(entry, &wanted, request.client.is_secure) {
+        Found::OnlySecure if request.was_secure() => {
+            match routes.find_at(routes.secure_twin(entry), &wanted, true) {
+                Found::Route(route) if route.tls_options.is_some() => Found::Nothing,
+                found => found,
+            }
+        }
+        found => found,
     }
 }

@@ -1,5 +1,6 @@
 mod connections;
 mod guards;
+mod handover;
 mod tcp;
 
 use std::net::SocketAddr;

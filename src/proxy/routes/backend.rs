@@ -105,6 +105,7 @@ impl Backend {
         transports: &Transports,
     ) -> Result<Self, BackendError> {
         let (namespace, service) = (&instances[0].namespace, &instances[0].name);
+        options.take_bool("connect")?;
         let server = Server::parse(&mut options)?;
         let working = instances.iter().filter(|instance| works(instance));
         let mut notes = without_effect(&mut options);

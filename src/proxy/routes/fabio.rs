@@ -1,139 +1,204 @@
-//! Fabio's tags: `urlprefix-HOST/PATH OPTION=VALUE …`.
+//! Fabio's tags, `urlprefix-HOST/PATH OPTION=VALUE …`, as routers.
 //!
-//! Pure.
+//! Pure. An option that is not understood stays with its router, which is then refused.
 
-use std::sync::Arc;
-
+use super::error::RouterError;
+use super::labels::Kind;
 use super::middleware::Middleware;
-use super::options::Options;
-use super::path::spelling;
+use super::options::{OptionError, Options};
 use super::rule::Rule;
-use super::{Backend, Protocol, Requests, Route, Routes, Service};
+use super::{Backend, Protocol};
 
-impl Service<'_> {
-    /// Adds the route for what follows `urlprefix-`, or else keeps its requests from other routes.
-    pub(super) fn add_fabio_route(&self, tag: &str, routes: &mut Routes) -> Result<(), String> {
-        let words: Vec<&str> = tag.split_whitespace().collect();
-        let (source, options) = words.split_first().ok_or("it is empty")?;
-        if options.contains(&"proto=tcp") {
-            let router = tcp_router(source)?;
-            let is_known = |word: &str| word == "proto=tcp" || word.starts_with("weight=");
-            if let Some(word) = options.iter().find(|word| !is_known(word)) {
-                routes
-                    .refused_tcp
-                    .push(self.refuse_widely(router, Rule::parse_tcp));
-                return Err(format!("the option {word} is not supported"));
-            }
-            routes.tcp.push(Arc::new(self.tcp_route(source, router)?));
-            return Ok(());
+pub(super) const PREFIX: &str = "urlprefix-";
+/// The whole of [`Place::share`].
+pub(super) const SHARES: u32 = 10_000;
+/// Takes a URL apart: host, path without its first slash, and query.
+const URL: &str = r"^[a-z]+://([^/]*)/([^?]*)(\?.*)?$";
+
+/// A tag in the words of Traefik.
+pub(super) struct Tag {
+    pub(super) kind: Kind,
+    pub(super) name: String,
+    pub(super) router: Options,
+    pub(super) service: Options,
+    pub(super) extras: Extras,
+}
+
+/// What Traefik has no words for.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Extras {
+    pub(super) place: Place,
+    port: Option<u16>,
+    /// Each with its options, in the order in which they act.
+    middlewares: Vec<Options>,
+    has_allow_list: bool,
+    skips_verification: bool,
+}
+
+/// Where a route stands among the others of Fabio.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    /// The highest wins: an exact host, a longer host, one with a port, and then a longer path.
+    pub(super) rank: (bool, usize, bool, usize),
+    /// The part of the requests that each of its instances gets, beside routes with the same prefix.
+    pub(super) share: Option<u32>,
+}
+
+impl Extras {
+    pub(super) fn has_guard(&self) -> bool {
+        self.has_allow_list
+    }
+
+    /// The rule of the router, with the port in the tag.
+    pub(super) fn narrowed(&self, rule: Rule) -> Rule {
+        match self.port {
+            Some(port) => Rule::All(vec![rule, Rule::Port(port)]),
+            None => rule,
         }
-        let (requests, middlewares) = parse(tag).inspect_err(|_| {
-            let guards = ["allow=", "deny=", "auth="];
-            let has_guard = options
-                .iter()
-                .any(|word| guards.iter().any(|name| word.starts_with(name)));
-            let refused = requests(tag).map(|requests| self.refuse(requests, has_guard));
-            routes.refused.extend(refused);
-        })?;
-        let protocol = match (
-            options.contains(&"proto=https"),
-            options.contains(&"tlsskipverify=true"),
-        ) {
-            (false, _) => Protocol::Http1,
-            (true, false) => Protocol::Https,
-            (true, true) => Protocol::UnverifiedHttps,
+    }
+
+    pub(super) fn middlewares(&self) -> Result<Vec<Middleware>, RouterError> {
+        let parse = |options| {
+            Middleware::parse(options).map_err(|reason| RouterError::Rule(reason.to_string()))
         };
-        let backend = self.backend_with(Options::default())?;
-        routes.list.push(Route {
-            name: source.to_string(),
-            priority: requests.priority,
-            plain: true,
-            secure: true,
-            domains: Vec::new(),
-            rule: requests.rule,
-            text: requests.text,
-            middlewares,
-            backend: Arc::new(Backend {
-                protocol,
-                ..backend
-            }),
-        });
+        self.middlewares.iter().map(parse).collect()
+    }
+
+    pub(super) fn adjust(&self, backend: &mut Backend) {
+        if self.skips_verification && backend.protocol == Protocol::Https {
+            backend.protocol = Protocol::UnverifiedHttps;
+        }
+    }
+
+    fn add(&mut self, middleware: &[(&str, &str)]) {
+        let owned = |(name, value): &(&str, &str)| (name.to_string(), value.to_string());
+        self.middlewares
+            .push(middleware.iter().map(owned).collect());
+    }
+}
+
+pub(super) fn parse(tag: &str) -> Result<Tag, RouterError> {
+    let mut words = tag.trim_start_matches(PREFIX).split_whitespace();
+    let source = words.next().ok_or(RouterError::Fabio("it is empty"))?;
+    let options = words.map(|word| word.split_once('=').unwrap_or((word, "")));
+    let options = options.map(|(name, value)| (name.to_string(), value.to_string()));
+    let mut options: Options = options.collect();
+    let mut tag = Tag {
+        kind: Kind::Http,
+        name: source.to_string(),
+        router: Options::default(),
+        service: Options::default(),
+        extras: Extras::default(),
+    };
+    let share = |text: &str| text.parse().ok().filter(|part: &f64| part.is_finite());
+    let share = options.take_with("weight", "no number", share)?;
+    let share = share.filter(|part| *part > 0.0);
+    tag.extras.place.share = share.map(|part| (part.min(1.0) * f64::from(SHARES)) as u32);
+    if let Some(list) = options.take("allow") {
+        tag.extras
+            .add(&[("ipallowlist.sourcerange", &list.replace("ip:", ""))]);
+        tag.extras.has_allow_list = true;
+    }
+    match options.take("proto").as_deref() {
+        Some("tcp") => tag.tcp(source)?,
+        proto => tag.http(source, proto, &mut options)?,
+    }
+    for (name, value) in options.take_all("") {
+        // With `=`, it is none of Traefik's.
+        tag.router.set(format!("{name}={value}"), String::new());
+    }
+    Ok(tag)
+}
+
+impl Tag {
+    fn set(&mut self, name: &str, value: &str) {
+        self.router.set(name.to_string(), value.to_string());
+    }
+
+    /// `:PORT` takes all connections to a port, `HOST/` those with TLS for a host.
+    fn tcp(&mut self, source: &str) -> Result<(), RouterError> {
+        self.kind = Kind::Tcp;
+        let host = source.trim_end_matches('/');
+        if source.starts_with(':') {
+            self.set("rule", "HostSNI(`*`)");
+            self.set("entrypoints", source);
+        } else if host.is_empty() || host.contains([':', '/', '*']) {
+            let forms = "only TCP routes of the forms :PORT and HOST/ are supported";
+            return Err(RouterError::Fabio(forms));
+        } else {
+            self.set("rule", &format!("HostSNI(`{host}`)"));
+            self.set("tls.passthrough", "true");
+        }
         Ok(())
     }
-}
 
-/// `:PORT` takes all connections to a port, `HOST/` those with TLS for a host.
-fn tcp_router(source: &str) -> Result<Options, String> {
-    let mut options = Options::default();
-    let mut set = |name: &str, value: &str| options.set(name.to_string(), value.to_string());
-    let host = source.trim_end_matches('/');
-    if source.starts_with(':') {
-        set("rule", "HostSNI(`*`)");
-        set("entrypoints", source);
-    } else if host.is_empty() || host.contains([':', '/', '*']) {
-        return Err("only TCP routes of the forms :PORT and HOST/ are supported".to_string());
-    } else {
-        set("rule", &format!("HostSNI(`{host}`)"));
-        set("tls.passthrough", "true");
+    fn http(
+        &mut self,
+        source: &str,
+        proto: Option<&str>,
+        options: &mut Options,
+    ) -> Result<(), RouterError> {
+        let (mut host, path) = source.split_once('/').unwrap_or((source, ""));
+        if let Some((name, port)) = host.rsplit_once(':').filter(|_| !host.ends_with(']')) {
+            let port = port
+                .parse()
+                .map_err(|_| RouterError::Fabio("its port is no number"))?;
+            (host, self.extras.port) = (name, Some(port));
+        }
+        let host = host.to_ascii_lowercase();
+        let condition = match host.strip_prefix('*') {
+            _ if host.is_empty() || host == "*" => String::new(),
+            Some(domain) => format!("HostRegexp(`{{any:.+}}{domain}`) && "),
+            None => format!("Host(`{host}`) && "),
+        };
+        self.set("rule", &format!("{condition}PathPrefix(`/{path}`)"));
+        let is_exact = !host.is_empty() && !host.starts_with('*');
+        self.extras.place.rank = (is_exact, host.len(), self.extras.port.is_some(), path.len());
+        let scheme = match proto.unwrap_or("http") {
+            "grpc" => "h2c",
+            "grpcs" => "https",
+            other => other,
+        };
+        self.service
+            .set("loadbalancer.server.scheme".into(), scheme.into());
+        self.extras.skips_verification = options.take_bool("tlsskipverify")?.unwrap_or(false);
+        if let Some(prefix) = options.take("strip") {
+            self.extras.add(&[("stripprefix.prefixes[0]", &prefix)]);
+        }
+        if let Some(prefix) = options.take("prepend") {
+            self.extras.add(&[("addprefix.prefix", &prefix)]);
+        }
+        match options.take("host").as_deref() {
+            Some("dst") => self
+                .service
+                .set("loadbalancer.passhostheader".into(), "false".into()),
+            Some(host) => self
+                .extras
+                .add(&[("headers.customrequestheaders.host", host)]),
+            None => {}
+        }
+        Ok(self.redirect(options)?)
     }
-    Ok(options)
-}
 
-/// Which requests the tag is for. `tag`: what follows `urlprefix-`.
-fn requests(tag: &str) -> Result<Requests, String> {
-    let source = tag.split_whitespace().next().unwrap_or_default();
-    let Some((host, path)) = source.split_once('/') else {
-        return Err("only routes of the form HOST/PATH are supported".to_string());
-    };
-    let host = match host.strip_prefix("*.") {
-        Some(domain) => format!("HostRegexp(`{{any:.+}}.{domain}`) && "),
-        None if host.is_empty() => String::new(),
-        None => format!("Host(`{host}`) && "),
-    };
-    Requests::parse(format!("{host}PathPrefix(`/{path}`)"))
-}
-
-/// Parses what follows `urlprefix-`.
-fn parse(tag: &str) -> Result<(Requests, Vec<Middleware>), String> {
-    let mut middlewares = Vec::new();
-    for word in tag.split_whitespace().skip(1) {
-        match word.split_once('=') {
-            Some(("strip", prefix)) => {
-                middlewares.push(Middleware::StripPrefix(vec![spelling(prefix)]));
-            }
-            Some(("prepend", prefix)) => {
-                middlewares.push(Middleware::AddPrefix(prefix.to_string()));
-            }
-            // All instances have the same weight.
-            Some(("weight", _)) => {}
-            Some(("proto", "http" | "https") | ("tlsskipverify", "true" | "false")) => {}
-            _ => return Err(format!("the option {word} is not supported")),
+    /// `redirect=301,https://$host$path`
+    fn redirect(&mut self, options: &mut Options) -> Result<(), OptionError> {
+        let parse = |text: &str| {
+            let (status, url) = text.split_once(',')?;
+            let status = status
+                .parse()
+                .ok()
+                .filter(|code| (300..400).contains(code))?;
+            Some(([301, 308].contains(&status), url.to_string()))
+        };
+        let expected = "not a status of 3xx, a comma and a URL";
+        if let Some((is_permanent, url)) = options.take_with("redirect", expected, parse)? {
+            let url = url.replace("/$path", "$path").replace("$path", "/${2}${3}");
+            self.extras.add(&[
+                ("redirectregex.regex", URL),
+                ("redirectregex.replacement", &url.replace("$host", "${1}")),
+                ("redirectregex.permanent", &is_permanent.to_string()),
+            ]);
         }
-    }
-    Ok((requests(tag)?, middlewares))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_tag_is_a_host_a_path_and_options() {
-        for (tag, rule, middlewares) in [
-            ("a.example/", "Host(`a.example`) && PathPrefix(`/`)", 0),
-            ("/api strip=/api", "PathPrefix(`/api`)", 1),
-            (
-                "*.a.example/x weight=0.5",
-                "HostRegexp(`{any:.+}.a.example`) && PathPrefix(`/x`)",
-                0,
-            ),
-        ] {
-            let (requests, found) = parse(tag).unwrap();
-            assert_eq!(requests.text, rule);
-            assert_eq!(found.len(), middlewares);
-        }
-        for tag in [":1234", "a/ auth=basic", "a/ allow=ip:10.0.0.0/8"] {
-            assert!(parse(tag).is_err(), "{tag}");
-        }
+        Ok(())
     }
 }

@@ -273,7 +273,7 @@ mod tests {
             .iter()
             .map(|o| format!("traefik.http.middlewares.m.{o}"));
         let labels = Labels::parse(&tags.collect::<Vec<_>>());
-        Middleware::parse(&labels.http.middlewares["m"])
+        Middleware::parse(&labels.objects[crate::routes::labels::Kind::Http].middlewares["m"])
     }
 
     #[test]

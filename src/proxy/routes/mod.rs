@@ -1,94 +1,96 @@
-//! The HTTP and TCP routes that services ask for with their tags, in the languages of Traefik and Fabio.
+//! The HTTP, TCP and UDP routes that services ask for with their tags, in the languages of Traefik and
+//! Fabio.
 //!
-//! Pure. A service whose tags are not understood has no route, and the reason is listed: without one
+//! Pure. A router whose tags are not understood has no route, and the reason is listed: without one
 //! of its middlewares, a route might admit requests that it should refuse.
 
 mod backend;
 pub mod certificate;
 mod certified;
 pub mod cookie;
+mod definitions;
+mod entry;
+mod error;
 mod fabio;
+mod find;
+mod http;
+mod index;
 mod labels;
 pub mod middleware;
 mod options;
 mod password;
 pub mod path;
 mod refused;
+mod router;
 pub mod rule;
+mod service;
+mod table;
 pub mod tcp;
 #[cfg(test)]
 mod tests;
+mod traefik1;
 pub mod transport;
+pub mod udp;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 
 use tumen_model::ingress_hosts::{self, HostOwners};
-use tumen_model::{Namespace, ServiceRegistration};
+use tumen_model::traffic::EntryPoint;
+use tumen_model::{Namespace, Node, ServiceRegistration};
 
-use backend::Transports;
 pub use backend::{Backend, Protocol, Target};
-use labels::{Labels, Objects};
-use middleware::Middleware;
+pub use definitions::{DefinitionError, Definitions};
+pub use entry::Entry;
+pub use find::Found;
+pub use http::Route;
+use index::Index;
 pub use options::OptionError;
-use options::Options;
-use refused::{Refused, has_guard};
-use rule::{Request, Rule};
+pub(crate) use options::Options;
+use refused::Refused;
+use service::ServiceRoutes;
+pub use table::{RouteTable, asks_for_routes};
 use tcp::TcpRoute;
-
-/// How many middlewares a router may have, with those in chains, which may contain each other.
-const MIDDLEWARES_MAX: usize = 100;
-/// Traefik's names of the entry points with and without TLS, by convention.
-const SECURE: [&str; 4] = ["websecure", "https", "web-secure", "web_secure"];
-const PLAIN: [&str; 3] = ["web", "http", "insecure"];
+use udp::UdpRoute;
 
 /// All routes, those with the highest priority first.
 #[derive(Debug, Default)]
 pub struct Routes {
-    pub list: Vec<Route>,
+    pub list: Vec<Arc<Route>>,
     pub tcp: Vec<Arc<TcpRoute>>,
+    pub udp: Vec<Arc<UdpRoute>>,
     pub problems: Vec<Problem>,
-    refused: Vec<Refused>,
-    refused_tcp: Vec<Refused>,
+    /// The operator's TLS options `default`, which are also for hosts without a route.
+    pub(crate) default_tls_options: Option<Arc<Options>>,
+    refused: Vec<Arc<Refused>>,
+    /// Positions in `list`, `tcp` and `refused`.
+    index: Index,
+    tcp_index: Index,
+    refused_index: Index,
+    entries: Vec<Entry>,
     owners: HostOwners,
-}
-
-/// Where requests that fulfil a rule go.
-#[derive(Clone, Debug)]
-pub struct Route {
-    pub name: String,
-    pub rule: Rule,
-    /// The rule as it is written.
-    pub text: String,
-    pub priority: i64,
-    /// Whether it is for requests without TLS, and for those with it.
-    pub plain: bool,
-    pub secure: bool,
-    /// The names in `tls.domains`, such as `*.example.com`.
-    pub domains: Vec<String>,
-    pub middlewares: Vec<Middleware>,
-    pub backend: Arc<Backend>,
+    /// Counts the requests that several routes have an equal claim to.
+    turn: AtomicU32,
 }
 
 /// Why a tag has no effect.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Problem {
     pub namespace: Namespace,
     pub service: String,
     pub reason: String,
 }
 
-/// What to do with a request.
-#[derive(Debug)]
-pub enum Found<'a> {
-    Route(&'a Route),
-    /// There is a route, but only for requests with TLS.
-    OnlySecure,
-    /// The service has a route for the request that is not understood.
-    Refused,
-    /// A service may take its path for one that another route guards.
-    Ambiguous,
-    Nothing,
+impl Problem {
+    fn of(backend: &Backend, reason: String) -> Self {
+        Self {
+            namespace: backend.namespace.clone(),
+            service: backend.service.clone(),
+            reason,
+        }
+    }
 }
 
 impl Routes {
@@ -99,89 +101,97 @@ impl Routes {
 
     /// The routes that these services ask for. A host with an owner takes only those of that namespace.
     pub fn with_owners(services: &[ServiceRegistration], owners: HostOwners) -> Self {
-        let mut instances: BTreeMap<(&Namespace, &str), Vec<&ServiceRegistration>> =
-            BTreeMap::new();
-        for service in services {
-            let name = (&service.namespace, service.name.as_str());
-            instances.entry(name).or_default().push(service);
+        Self::of_nodes(services, owners, &[])
+    }
+
+    /// The routes that the ingresses of these nodes have between them, to be listed: the objects of
+    /// their files are only known by name.
+    pub fn of_nodes(
+        services: &[ServiceRegistration],
+        owners: HostOwners,
+        nodes: &[Arc<Node>],
+    ) -> Self {
+        let ports = || nodes.iter().flat_map(|node| EntryPoint::of_node(node));
+        let entries = |is_udp| {
+            let ports = ports().filter(move |port| port.is_udp == is_udp);
+            // Nodes do not say which of them are the default.
+            let entry = |port| Entry {
+                is_default: true,
+                ..Entry::from(&port)
+            };
+            ports.map(entry).collect::<Vec<_>>()
+        };
+        let names = nodes
+            .iter()
+            .filter_map(|node| node.attributes.get(Definitions::ATTRIBUTE));
+        let mut table = RouteTable::new(entries(false));
+        table.set_file(Definitions::named(names.map(String::as_str)));
+        table.set_owners(owners);
+        table.set_instances(services, None);
+        let mut routes = table.routes();
+        if !nodes.is_empty() {
+            let unserved = routes.without_entry_point(&entries(false), &entries(true));
+            routes.problems.extend(unserved);
         }
-        let services: Vec<Service<'_>> = instances.into_values().map(Service::new).collect();
-        let mut middlewares: BTreeMap<(&Namespace, &str), &Options> = BTreeMap::new();
-        for service in &services {
-            for (name, options) in &service.labels.http.middlewares {
-                middlewares.insert((service.namespace(), name), options);
-            }
-        }
-        let mut routes = Self {
-            owners,
+        routes
+    }
+
+    fn of_services<'a>(
+        services: impl Iterator<Item = &'a ServiceRoutes>,
+        entries: &[Entry],
+        owners: &HostOwners,
+        file: &Definitions,
+    ) -> Self {
+        let mut all = Self {
+            entries: entries.to_vec(),
+            owners: owners.clone(),
+            default_tls_options: file.tls_options.get("default").cloned(),
             ..Self::default()
         };
-        for service in &services {
-            let find = |name: &str| {
-                let own = service.labels.http.middlewares.get(name);
-                own.or_else(|| middlewares.get(&(service.namespace(), name)).copied())
+        for service in services {
+            all.list.extend_from_slice(&service.http);
+            all.tcp.extend_from_slice(&service.tcp);
+            all.udp.extend_from_slice(&service.udp);
+            all.refused.extend_from_slice(&service.refused);
+            all.problems.extend_from_slice(&service.problems);
+        }
+        all.list
+            .sort_by(|a, b| (b.priority, &a.name).cmp(&(a.priority, &b.name)));
+        all.tcp.sort_by_key(|route| Reverse(route.priority));
+        all.index = Index::new(all.list.iter().map(|one| &one.origin.keys[..]));
+        all.tcp_index = Index::new(all.tcp.iter().map(|one| &one.origin.keys[..]));
+        all.refused_index = Index::new(all.refused.iter().map(|one| &one.keys[..]));
+        let foreign = all.foreign_hosts();
+        all.problems.extend(foreign);
+        all
+    }
+
+    /// A problem for each router that is at none of these entry points, of TCP and of UDP.
+    pub fn without_entry_point(&self, tcp: &[Entry], udp: &[Entry]) -> BTreeSet<Problem> {
+        let problem = |kind, name: &String, names: &[String], backend: &Backend| {
+            let reason = match names {
+                [] => "the ingress has no entry point for it".to_string(),
+                names => format!("the ingress has no entry point {}", names.join(" or ")),
             };
-            service.add_to(&mut routes, &find);
-        }
-        let key = |route: &Route| (std::cmp::Reverse(route.priority), route.name.clone());
-        routes.list.sort_by_cached_key(key);
-        routes
+            Problem::of(backend, format!("{kind} {name}: {reason}"))
+        };
+        let serves = |route: &Route, entry| route.is_at(entry, false) || route.is_at(entry, true);
+        let http = self
+            .list
+            .iter()
+            .filter(|r| !tcp.iter().any(|entry| serves(r, entry)));
+        let http = http.map(|r| problem("router", &r.name, &r.entry_points, &r.backend));
+        let streams = self
             .tcp
-            .sort_by_key(|route| std::cmp::Reverse(route.priority));
-        let foreign = routes.foreign_hosts();
-        routes.problems.extend(foreign);
-        routes
-    }
-
-    /// The route for a request.
-    pub fn find(&self, request: &Request<'_>, is_secure: bool) -> Found<'_> {
-        match self.first(request, is_secure) {
-            Found::Route(route) if self.evades_guard(route, request, is_secure) => Found::Ambiguous,
-            found => found,
-        }
-    }
-
-    fn first(&self, request: &Request<'_>, is_secure: bool) -> Found<'_> {
-        let mut only_secure = false;
-        let possible = self.http_for(request.host);
-        for route in possible.filter(|route| route.rule.matches(request)) {
-            let is_for = if is_secure { route.secure } else { route.plain };
-            if is_for {
-                let mut higher = self.refused.iter().filter(|r| r.priority >= route.priority);
-                return if higher.any(|refused| refused.closes(&route.backend, request)) {
-                    Found::Refused
-                } else {
-                    Found::Route(route)
-                };
-            }
-            only_secure |= route.secure;
-        }
-        if only_secure {
-            Found::OnlySecure
-        } else {
-            Found::Nothing
-        }
-    }
-
-    /// Whether the service of a route may read the path as one that another route guards: `/admin` in
-    /// `/%2Fadmin` and `/;/admin`, or `/api/admin` in `/apiadmin` without the prefix `/api`.
-    fn evades_guard(&self, route: &Route, request: &Request<'_>, is_secure: bool) -> bool {
-        let loose = request.path.loose();
-        let mut middlewares = route.middlewares.iter();
-        let prefix = middlewares.find_map(|one| one.stripped(request.path));
-        let split =
-            prefix.and_then(|prefix| loose.as_ref().unwrap_or(request.path).split_after(prefix));
-        let mut readings = loose.iter().chain(&split);
-        readings.any(
-            |path| match self.first(&Request { path, ..*request }, is_secure) {
-                Found::Route(other) => {
-                    !std::ptr::eq(other, route)
-                        && other.middlewares.iter().any(Middleware::is_guard)
-                }
-                Found::Refused | Found::Ambiguous => true,
-                Found::OnlySecure | Found::Nothing => false,
-            },
-        )
+            .iter()
+            .filter(|r| !tcp.iter().any(|entry| r.is_at(entry)));
+        let streams = streams.map(|r| problem("TCP router", &r.name, &r.entry_points, &r.backend));
+        let others = self
+            .udp
+            .iter()
+            .filter(|r| !udp.iter().any(|entry| r.is_at(entry)));
+        let others = others.map(|r| problem("UDP router", &r.name, &r.entry_points, &r.backend));
+        http.chain(streams).chain(others).collect()
     }
 
     /// Tells which backends may get what is sent to a host.
@@ -190,10 +200,11 @@ impl Routes {
         move |backend| owner.is_none_or(|owner| *owner == backend.namespace)
     }
 
-    /// The HTTP routes that may get requests for a host.
-    fn http_for(&self, host: &str) -> impl Iterator<Item = &Route> + use<'_> {
+    /// The HTTP routes whose rule names a host, and that may get its requests.
+    pub(crate) fn naming<'a>(&'a self, host: &'a str) -> impl Iterator<Item = &'a Route> {
         let serves = self.serving(host);
-        self.list.iter().filter(move |route| serves(&route.backend))
+        let routes = self.index.naming(host).map(|at| &*self.list[at]);
+        routes.filter(move |route| serves(&route.backend) && route.rule.hosts().contains(&host))
     }
 
     /// The hosts among these that belong to no other namespace than the backend's.
@@ -218,257 +229,13 @@ impl Routes {
             let is_foreign =
                 |host: &&str| self.owners.other_owner(&backend.namespace, host).is_some();
             let foreign: BTreeSet<&str> = named.filter(is_foreign).collect();
-            problems.extend(foreign.into_iter().map(|host| Problem {
-                namespace: backend.namespace.clone(),
-                service: backend.service.clone(),
-                reason: format!("{kind} {name}: {}", ingress_hosts::foreign(host)),
+            problems.extend(foreign.into_iter().map(|host| {
+                Problem::of(
+                    backend,
+                    format!("{kind} {name}: {}", ingress_hosts::foreign(host)),
+                )
             }));
         }
         problems
     }
-}
-
-/// Which requests a route is for.
-#[derive(Clone, Debug)]
-struct Requests {
-    rule: Rule,
-    text: String,
-    priority: i64,
-}
-
-impl Requests {
-    /// The longest rule has the highest priority.
-    fn parse(text: String) -> Result<Self, String> {
-        Ok(Self {
-            rule: Rule::parse(&text)?,
-            priority: i64::try_from(text.len()).unwrap_or(i64::MAX),
-            text,
-        })
-    }
-}
-
-/// A service with its tags.
-struct Service<'a> {
-    /// Not empty; the newest first, whose tags count.
-    instances: Vec<&'a ServiceRegistration>,
-    labels: Labels,
-}
-
-impl<'a> Service<'a> {
-    fn new(mut instances: Vec<&'a ServiceRegistration>) -> Self {
-        instances.sort_by_key(|instance| std::cmp::Reverse((instance.create_index, &instance.id)));
-        let labels = Labels::parse(&instances[0].tags);
-        Self { instances, labels }
-    }
-
-    fn namespace(&self) -> &'a Namespace {
-        &self.instances[0].namespace
-    }
-
-    fn name(&self) -> &'a str {
-        &self.instances[0].name
-    }
-
-    fn add_to<'m>(&self, routes: &mut Routes, find: &dyn Fn(&str) -> Option<&'m Options>) {
-        let mut reasons = Vec::new();
-        let unknown = self.labels.unknown.iter();
-        reasons.extend(unknown.map(|tag| format!("{tag}: the tag is not supported")));
-        if self.labels.enable != Some(false) {
-            let mut routers = self.labels.http.routers.clone();
-            if routers.is_empty()
-                && self.labels.tcp.routers.is_empty()
-                && self.labels.enable == Some(true)
-            {
-                routers.insert(self.name().to_ascii_lowercase(), Options::default());
-            }
-            for (name, options) in routers {
-                if let Err(reason) = self.add_route(&name, options, find, routes) {
-                    reasons.push(format!("router {name}: {reason}"));
-                }
-            }
-            for (name, options) in &self.labels.tcp.routers {
-                let route = self
-                    .complete()
-                    .and_then(|()| self.tcp_route(name, options.clone()));
-                match route {
-                    Ok(route) => routes.tcp.push(Arc::new(route)),
-                    Err(reason) => {
-                        if has_guard(options) {
-                            let refused = self.refuse_widely(options.clone(), Rule::parse_tcp);
-                            routes.refused_tcp.push(refused);
-                        }
-                        reasons.push(format!("TCP router {name}: {reason}"));
-                    }
-                }
-            }
-        }
-        for tag in &self.instances[0].tags {
-            if let Some(source) = tag.strip_prefix("urlprefix-")
-                && let Err(reason) = self.add_fabio_route(source, routes)
-            {
-                reasons.push(format!("{tag}: {reason}"));
-            }
-        }
-        routes
-            .problems
-            .extend(reasons.into_iter().map(|reason| Problem {
-                namespace: self.namespace().clone(),
-                service: self.name().to_string(),
-                reason,
-            }));
-    }
-
-    /// Adds the route of a router, or else keeps its requests from other routes.
-    fn add_route<'m>(
-        &self,
-        name: &str,
-        written: Options,
-        find: &dyn Fn(&str) -> Option<&'m Options>,
-        routes: &mut Routes,
-    ) -> Result<(), String> {
-        let (mut options, has_guard) = (written.clone(), has_guard(&written));
-        let requests = self.requests(&mut options).inspect_err(|_| {
-            if has_guard {
-                routes
-                    .refused
-                    .push(self.refuse_widely(written, Rule::parse));
-            }
-        })?;
-        let route = self
-            .complete()
-            .and_then(|()| self.route(name, requests.clone(), options, find));
-        let route = route.inspect_err(|_| routes.refused.push(self.refuse(requests, has_guard)))?;
-        routes.list.push(route);
-        Ok(())
-    }
-
-    /// An error if a tag that is not understood may belong to any of the routers.
-    fn complete(&self) -> Result<(), String> {
-        if self.labels.are_incomplete() {
-            return Err("it may need a tag that is not supported".to_string());
-        }
-        Ok(())
-    }
-
-    /// The requests that a router is for.
-    fn requests(&self, options: &mut Options) -> Result<Requests, String> {
-        let text = options.take("rule");
-        let text = text.unwrap_or_else(|| format!("Host(`{}`)", self.name()));
-        let mut requests = Requests::parse(text)?;
-        let priority = options.take_number("priority")?;
-        if let Some(priority) = priority.filter(|priority| *priority != 0) {
-            requests.priority = priority;
-        }
-        Ok(requests)
-    }
-
-    fn route<'m>(
-        &self,
-        name: &str,
-        requests: Requests,
-        mut options: Options,
-        find: &dyn Fn(&str) -> Option<&'m Options>,
-    ) -> Result<Route, String> {
-        let (mut middlewares, mut left) = (Vec::new(), MIDDLEWARES_MAX);
-        let names = options.take_list("middlewares");
-        add_middlewares(&names, find, &mut left, &mut middlewares)?;
-        let domains = take_tls(&mut options)?;
-        let tls = domains.is_some();
-        let points = options.take_list("entrypoints");
-        let names = |known: &[&str]| {
-            let mut points = points.iter();
-            points.any(|point| known.contains(&point.to_ascii_lowercase().as_str()))
-        };
-        let (secure, plain) = (names(&SECURE), names(&PLAIN));
-        if !points.is_empty() && !secure && !plain {
-            let known = "there are web (http) and websecure (https)";
-            return Err(format!("entrypoints={}: {known}", points.join(",")));
-        }
-        let service = options.take("service");
-        options.take("rulesyntax");
-        options.finish()?;
-        Ok(Route {
-            name: name.to_string(),
-            priority: requests.priority,
-            plain: !tls && (plain || points.is_empty()),
-            secure: tls || secure || points.is_empty(),
-            domains: domains.unwrap_or_default(),
-            rule: requests.rule,
-            text: requests.text,
-            middlewares,
-            backend: Arc::new(self.backend(&self.labels.http, service.as_deref())?),
-        })
-    }
-
-    /// The instances as the tags describe them; `named`: the service in the tags that a router uses.
-    fn backend(&self, objects: &Objects, named: Option<&str>) -> Result<Backend, String> {
-        let services = &objects.services;
-        let options = match named.map(own_name) {
-            Some(Ok(name)) => {
-                let found = services.get(&name.to_ascii_lowercase());
-                found.ok_or_else(|| format!("its service {name} is not in the same tags"))?
-            }
-            Some(Err(reason)) => return Err(reason),
-            None => match services.values().next() {
-                Some(only) if services.len() == 1 => only,
-                Some(_) => return Err("it must name one of the services in the tags".to_string()),
-                None => &Options::default(),
-            },
-        };
-        self.backend_with(options.clone())
-    }
-
-    fn backend_with(&self, options: Options) -> Result<Backend, String> {
-        Backend::new(&self.instances, options, &Transports::new()).map_err(|e| e.to_string())
-    }
-}
-
-/// Removes the options of a router for TLS. Returns the names in `tls.domains`; `None`: it has no TLS.
-fn take_tls(options: &mut Options) -> Result<Option<Vec<String>>, String> {
-    let enabled = options.take_bool("tls")?;
-    let all = options.take_all("tls.");
-    // `tls.options` is how clients are asked for certificates.
-    let is_known = |name: &str, value: &str| {
-        name == "certresolver"
-            || name.starts_with("domains[")
-            || (name, value) == ("options", "default")
-    };
-    if let Some((name, _)) = all.iter().find(|(name, value)| !is_known(name, value)) {
-        return Err(format!("the option tls.{name} is not supported"));
-    }
-    let domains = all.iter().filter(|(name, _)| name.starts_with("domains["));
-    let domains = domains.flat_map(|(_, names)| names.split(','));
-    let domains = domains.map(|name| name.trim().to_ascii_lowercase());
-    Ok(enabled
-        .unwrap_or(!all.is_empty())
-        .then(|| domains.collect()))
-}
-
-/// A name in the tags of services, without the provider that Traefik appends.
-fn own_name(name: &str) -> Result<&str, String> {
-    match name.split_once('@') {
-        None => Ok(name),
-        Some((name, "consulcatalog" | "nomad")) => Ok(name),
-        Some(_) => Err(format!("{name} is not in the tags of a service")),
-    }
-}
-
-fn add_middlewares<'m>(
-    names: &[String],
-    find: &dyn Fn(&str) -> Option<&'m Options>,
-    left: &mut usize,
-    all: &mut Vec<Middleware>,
-) -> Result<(), String> {
-    for name in names {
-        *left = left.checked_sub(1).ok_or("it has too many middlewares")?;
-        let own = own_name(name).map_err(|reason| format!("middleware {reason}"))?;
-        let options = find(&own.to_ascii_lowercase());
-        let options = options.ok_or_else(|| format!("there is no middleware {own}"))?;
-        let parsed = Middleware::parse(options);
-        match parsed.map_err(|reason| format!("middleware {own}: {reason}"))? {
-            Middleware::Chain(names) => add_middlewares(&names, find, left, all)?,
-            one => all.push(one),
-        }
-    }
-    Ok(())
 }

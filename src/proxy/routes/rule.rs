@@ -13,12 +13,32 @@ use tumen_model::text::address::IpRange;
 
 /// How deep parentheses and `!` may be nested.
 const DEPTH_MAX: usize = 32;
+const NAMES: [&str; 16] = [
+    "Host",
+    "HostHeader",
+    "HostRegexp",
+    "HostSNI",
+    "HostSNIRegexp",
+    "Path",
+    "PathPrefix",
+    "PathRegexp",
+    "Method",
+    "Header",
+    "Headers",
+    "HeaderRegexp",
+    "HeadersRegexp",
+    "Query",
+    "QueryRegexp",
+    "ClientIP",
+];
 
 /// The parts of a request that rules look at.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
     /// In small letters, without the port and a final dot.
     pub host: &'a str,
+    /// The one in the host, or else the default of the scheme.
+    pub port: u16,
     pub method: &'a str,
     pub path: &'a NormalPath,
     pub query: &'a str,
@@ -29,6 +49,7 @@ pub struct Request<'a> {
 /// A condition for requests.
 #[derive(Clone, Debug)]
 pub enum Rule {
+    /// `*.` at the start of a host stands for one label.
     Host(Vec<String>),
     HostRegexp(Vec<Regex>),
     Path(Vec<String>),
@@ -38,7 +59,10 @@ pub enum Rule {
     Header(String, String),
     HeaderRegexp(String, Regex),
     Query(String, Option<String>),
+    QueryRegexp(String, Regex),
     ClientIp(Vec<IpRange>),
+    /// Only in Fabio's tags.
+    Port(u16),
     Not(Box<Rule>),
     All(Vec<Rule>),
     Any(Vec<Rule>),
@@ -86,7 +110,7 @@ impl Rule {
     pub fn matches(&self, request: &Request<'_>) -> bool {
         let asked = request.path.as_str();
         match self {
-            Self::Host(hosts) => hosts.iter().any(|host| host == request.host),
+            Self::Host(hosts) => hosts.iter().any(|host| is_host(host, request.host)),
             Self::HostRegexp(hosts) => hosts.iter().any(|host| host.is_match(request.host)),
             Self::Path(paths) => paths.iter().any(|path| path == asked),
             Self::PathPrefix(paths) => paths.iter().any(|path| asked.starts_with(path)),
@@ -103,6 +127,9 @@ impl Rule {
             }
             Self::Query(key, value) => url::form_urlencoded::parse(request.query.as_bytes())
                 .any(|(k, v)| k == *key && value.as_ref().is_none_or(|value| v == *value)),
+            Self::QueryRegexp(key, value) => url::form_urlencoded::parse(request.query.as_bytes())
+                .any(|(k, v)| k == *key && value.is_match(&v)),
+            Self::Port(port) => *port == request.port,
             Self::ClientIp(ranges) => ranges.iter().any(|range| range.contains(request.client)),
             Self::Not(rule) => !rule.matches(request),
             Self::All(rules) => rules.iter().all(|rule| rule.matches(request)),
@@ -128,6 +155,19 @@ impl Rule {
             _ => Vec::new(),
         }
     }
+}
+
+fn is_host(pattern: &str, host: &str) -> bool {
+    match pattern.strip_prefix("*.") {
+        Some(domain) => host.split_once('.').is_some_and(|(_, rest)| rest == domain),
+        None => pattern == host,
+    }
+}
+
+/// The name of a matcher as the manual writes it: Traefik also takes it in other cases.
+fn spelled(name: &str) -> &str {
+    let known = NAMES.iter().find(|known| known.eq_ignore_ascii_case(name));
+    known.copied().unwrap_or(name)
 }
 
 /// Makes the rule for the name of a matcher and its arguments.
@@ -205,7 +245,7 @@ impl<'a> Parser<'a> {
         }
         self.at += name.len();
         let args = self.args()?;
-        (self.matcher)(&name, args)
+        (self.matcher)(spelled(&name), args)
     }
 
     fn args(&mut self) -> Result<Vec<String>, String> {
@@ -289,6 +329,7 @@ fn matcher(name: &str, args: Vec<String>) -> Result<Rule, String> {
         }
         "Query" => match &args[..] {
             [key, value] if !key.contains('=') => Rule::Query(key.clone(), Some(value.clone())),
+            [key] if !key.contains('=') => Rule::Query(key.clone(), Some(String::new())),
             // Traefik 2: `key=value`, several of which must all be there.
             _ => {
                 let pair = |arg: &String| match arg.split_once('=') {
@@ -296,6 +337,13 @@ fn matcher(name: &str, args: Vec<String>) -> Result<Rule, String> {
                     None => Rule::Query(arg.clone(), None),
                 };
                 one_or(args.iter().map(pair).collect(), Rule::All)
+            }
+        },
+        "QueryRegexp" => match &args[..] {
+            [key] => Rule::Query(key.clone(), None),
+            _ => {
+                let [key, value] = two(args)?;
+                Rule::QueryRegexp(key, compile(&value)?)
             }
         },
         "ClientIP" => {
@@ -362,6 +410,7 @@ mod tests {
         let headers = HeaderMap::from_iter([("x-key".parse().unwrap(), "1".parse().unwrap())]);
         let request = Request {
             host,
+            port: 443,
             method: "GET",
             path: &NormalPath::parse(path).unwrap(),
             query,
@@ -378,6 +427,11 @@ mod tests {
             ("Host(\"A.example\")", true),
             ("Host(`b.example`, `a.example`)", true),
             ("Host(`b.example`)", false),
+            ("host(`a.example`) && PATHPREFIX(`/`)", true),
+            ("Host(`*.example`)", true),
+            ("Host(`*.a.example`)", false),
+            ("QueryRegexp(`q`, `^a.b$`)", true),
+            ("QueryRegexp(`r`, `^2`)", false),
             ("HostRegexp(`^[a-z]+\\.example$`)", true),
             ("HostRegexp(`{any:[a-z]{1,9}}.example`)", true),
             ("HostRegexp(`{any:[b-z]+}.example`)", false),
@@ -392,6 +446,7 @@ mod tests {
             ("Query(`q`, `a b`)", true),
             ("Query(`q=a b`, `r`)", true),
             ("Query(`r=2`)", false),
+            ("Query(`r`)", false),
             ("ClientIP(`192.0.2.0/24`, `10.0.0.0/8`)", true),
         ] {
             let target = "/api/items?q=a%20b&r=1";

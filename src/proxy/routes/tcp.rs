@@ -7,11 +7,17 @@ use std::sync::Arc;
 
 use hyper::HeaderMap;
 
+use super::entry::Entry;
+pub use super::entry::entry_point;
+use super::error::RouterError;
+use super::labels::Kind;
 use super::middleware::Middleware;
 use super::options::Options;
 use super::path::NormalPath;
+use super::router::{Scope, Tls, middlewares, take_entry_points, take_priority};
 use super::rule::{Request, Rule};
-use super::{Backend, MIDDLEWARES_MAX, PLAIN, Routes, SECURE, Service, add_middlewares, take_tls};
+use super::service::{Origin, Router};
+use super::{Backend, Routes, index};
 use tumen_model::text::address::IpRange;
 use tumen_model::traffic::EntryPoint;
 
@@ -28,9 +34,13 @@ pub struct TcpRoute {
     pub tls: TlsMode,
     /// The names in `tls.domains`.
     pub domains: Vec<String>,
+    /// The name in `tls.certresolver`.
+    pub resolver: Option<String>,
+    pub(crate) tls_options: Option<Arc<Options>>,
     /// A client must be in each of these lists.
     allow_lists: Vec<Vec<IpRange>>,
     pub backend: Backend,
+    pub(super) origin: Origin,
 }
 
 /// What the ingress does about TLS.
@@ -45,14 +55,64 @@ pub enum TlsMode {
 }
 
 impl TcpRoute {
+    pub(super) fn new(router: &Router<'_>, scope: &Scope<'_>) -> Result<Self, RouterError> {
+        let mut options = router.options.clone();
+        let text = options.take_required("rule")?;
+        let rule = Rule::parse_tcp(&text).map_err(RouterError::Rule)?;
+        let passthrough = options.take_bool("tls.passthrough")?;
+        let tls = Tls::take(&mut options, scope.file)?;
+        let mode = match (passthrough, tls.is_enabled) {
+            (Some(true), _) => TlsMode::Passthrough,
+            (Some(false), _) | (None, true) => TlsMode::Terminate,
+            (None, false) => TlsMode::None,
+        };
+        let entry_points = take_entry_points(&mut options);
+        if mode == TlsMode::None && rule.needs_host() {
+            return Err(RouterError::HostWithoutTls);
+        }
+        if entry_points.is_empty() && !rule.needs_host() {
+            return Err(RouterError::NoEntryPoints);
+        }
+        let priority = take_priority(&mut options, &text)?;
+        let middlewares = match &router.fabio {
+            Some(extras) => extras.middlewares()?,
+            None => middlewares(&options.take_list("middlewares"), scope)?,
+        };
+        options.finish()?;
+        let ranges = |middleware| match middleware {
+            Middleware::IpAllowList { ranges, .. } => Ok(ranges),
+            _ => Err(RouterError::NotForTcp),
+        };
+        Ok(Self {
+            name: router.name.clone(),
+            text,
+            priority,
+            entry_points,
+            tls: mode,
+            domains: tls.domains,
+            resolver: tls.resolver,
+            tls_options: tls.options,
+            allow_lists: middlewares
+                .into_iter()
+                .map(ranges)
+                .collect::<Result<_, _>>()?,
+            backend: router.backend(scope.file)?,
+            origin: Origin {
+                keys: index::keys(&rule),
+                ..router.origin()
+            },
+            rule,
+        })
+    }
+
     /// Whether it takes connections to this port of an ingress.
-    pub fn is_at(&self, entry: &EntryPoint) -> bool {
+    pub fn is_at(&self, entry: &Entry) -> bool {
         let is_possible = match entry.name.as_str() {
             EntryPoint::HTTP => false,
             EntryPoint::HTTPS => self.tls != TlsMode::None,
             _ => true,
         };
-        is_possible && is_among(entry, &self.entry_points)
+        is_possible && (self.entry_points.is_empty() || entry.is_in(&self.entry_points))
     }
 
     /// Whether its middlewares let a client connect.
@@ -64,15 +124,16 @@ impl TcpRoute {
 
 impl Routes {
     /// The route for a connection. `host`: the one in its TLS handshake, in small letters and possibly
-    /// empty; `None` without TLS. On the port for HTTPS, hosts with an HTTP route have no other.
+    /// empty; `None` without TLS. A host with an HTTP route at the same entry point has no other.
     pub fn find_tcp(
         &self,
-        entry: &EntryPoint,
+        entry: &Entry,
         host: Option<&str>,
         client: IpAddr,
     ) -> Option<&Arc<TcpRoute>> {
         let wanted = Request {
             host: host.unwrap_or_default().trim_end_matches('.'),
+            port: entry.port,
             method: "",
             path: &NormalPath::default(),
             query: "",
@@ -80,31 +141,42 @@ impl Routes {
             client,
         };
         let serves = self.serving(wanted.host);
-        let here = self
-            .tcp
-            .iter()
-            .filter(|route| route.is_at(entry) && serves(&route.backend));
-        let possible = here.filter(|route| host.is_some() || route.tls == TlsMode::None);
-        let matching = possible.filter(|route| route.rule.matches(&wanted));
-        let found = matching.min_by_key(|route| route.tls == TlsMode::None)?;
-        let mut secure = self.http_for(wanted.host).filter(|route| route.secure);
-        let is_http = entry.name == EntryPoint::HTTPS
-            && secure.any(|route| route.rule.hosts().contains(&wanted.host));
-        let is_refused = self.refused_tcp.iter().any(|refused| {
-            // Routes with TLS come before those without, whatever their priority.
+        let positions = self.tcp_index.candidates(wanted.host, "");
+        let mut matching: Vec<_> = positions.into_iter().map(|at| &self.tcp[at]).collect();
+        matching.retain(|route| {
+            route.origin.absent_since.is_none()
+                && (host.is_some() || route.tls == TlsMode::None)
+                && route.is_at(entry)
+                && serves(&route.backend)
+                && route.rule.matches(&wanted)
+        });
+        // Routes with TLS come before those without, whatever their priority.
+        matching.sort_by_key(|route| route.tls == TlsMode::None);
+        let first = *matching.first()?;
+        // While the instances with new tags start, the old ones serve what their own tags name.
+        let found = matching.into_iter().find(|route| {
+            let (one, other) = (&route.backend, &first.backend);
+            !route.origin.is_idle
+                && (&one.namespace, &one.service) == (&other.namespace, &other.service)
+        });
+        let found = found.unwrap_or(first);
+        let is_http = self
+            .naming(wanted.host)
+            .any(|route| route.is_at(entry, true));
+        let refused = self.refused_for(Kind::Tcp, entry, &wanted);
+        let is_refused = refused.iter().any(|refused| {
             (refused.priority >= found.priority || host.is_some() && found.tls == TlsMode::None)
-                && is_among(entry, &refused.entry_points)
-                && refused.closes(&found.backend, &wanted)
+                && refused.closes(&found.backend, &found.origin, &wanted)
         });
         (!is_http && !is_refused).then_some(found)
     }
 
     /// Whether connections to a port may be routed by their TLS handshake.
-    pub fn expects_tls(&self, entry: &EntryPoint) -> bool {
+    pub fn expects_tls(&self, entry: &Entry) -> bool {
         let mut routes = self.tcp.iter();
-        let mut refused = self.refused_tcp.iter();
-        entry.name == EntryPoint::HTTPS
-            || refused.any(|one| one.needs_host() && is_among(entry, &one.entry_points))
+        let mut refused = self.refused.iter().filter(|one| one.kind == Kind::Tcp);
+        entry.is_secure
+            || refused.any(|one| one.rule.needs_host() && one.is_at(entry))
             || routes.any(|route| route.tls != TlsMode::None && route.is_at(entry))
     }
 
@@ -113,74 +185,5 @@ impl Routes {
         self.tcp
             .iter()
             .filter(|route| route.tls == TlsMode::Terminate)
-    }
-}
-
-impl Service<'_> {
-    pub(super) fn tcp_route(&self, name: &str, mut options: Options) -> Result<TcpRoute, String> {
-        let text = options.take("rule").ok_or("it has no rule")?;
-        let rule = Rule::parse_tcp(&text)?;
-        let passthrough = options.take_bool("tls.passthrough")?;
-        let domains = take_tls(&mut options)?;
-        let tls = match (passthrough, &domains) {
-            (Some(true), _) => TlsMode::Passthrough,
-            (Some(false), _) | (None, Some(_)) => TlsMode::Terminate,
-            (None, None) => TlsMode::None,
-        };
-        let entry_points = options.take_list("entrypoints");
-        let entry_points: Vec<_> = entry_points.iter().map(|name| entry_point(name)).collect();
-        if tls == TlsMode::None && rule.needs_host() {
-            return Err("without tls, clients name no host: use HostSNI(`*`)".to_string());
-        }
-        if entry_points.is_empty() && !rule.needs_host() {
-            return Err("a rule for all hosts needs entrypoints".to_string());
-        }
-        let priority = options
-            .take_number("priority")?
-            .filter(|priority| *priority != 0);
-        let allow_lists = self.allow_lists(&options.take_list("middlewares"))?;
-        let service = options.take("service");
-        options.take("rulesyntax");
-        options.finish()?;
-        Ok(TcpRoute {
-            name: name.to_string(),
-            priority: priority.unwrap_or(i64::try_from(text.len()).unwrap_or(i64::MAX)),
-            rule,
-            text,
-            entry_points,
-            tls,
-            domains: domains.unwrap_or_default(),
-            allow_lists,
-            backend: self.backend(&self.labels.tcp, service.as_deref())?,
-        })
-    }
-
-    fn allow_lists(&self, names: &[String]) -> Result<Vec<Vec<IpRange>>, String> {
-        let (mut middlewares, mut left) = (Vec::new(), MIDDLEWARES_MAX);
-        let find = |name: &str| self.labels.tcp.middlewares.get(name);
-        add_middlewares(names, &find, &mut left, &mut middlewares)?;
-        let ranges = |middleware| match middleware {
-            Middleware::IpAllowList { ranges, .. } => Ok(ranges),
-            _ => Err("the only middleware for TCP is ipallowlist".to_string()),
-        };
-        middlewares.into_iter().map(ranges).collect()
-    }
-}
-
-/// Whether a router with these entry points is for a port.
-fn is_among(entry: &EntryPoint, entry_points: &[String]) -> bool {
-    let names = |name: &String| match name.strip_prefix(':') {
-        Some(port) => port.parse() == Ok(entry.port),
-        None => *name == entry.name,
-    };
-    entry_points.is_empty() || entry_points.iter().any(names)
-}
-
-/// The one spelling of the name of an entry point.
-pub fn entry_point(name: &str) -> String {
-    match name.to_ascii_lowercase() {
-        name if SECURE.contains(&name.as_str()) => EntryPoint::HTTPS.to_string(),
-        name if PLAIN.contains(&name.as_str()) => EntryPoint::HTTP.to_string(),
-        name => name,
     }
 }

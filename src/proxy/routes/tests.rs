@@ -1,11 +1,14 @@
+mod instances;
+mod languages;
+
 use std::net::IpAddr;
 
 use hyper::HeaderMap;
 
+use super::rule::Request;
 use super::*;
 use crate::catalog::testing::instance;
 use tumen_model::service::ServiceHealth;
-use tumen_model::traffic::EntryPoint;
 
 /// An instance of `name` with these tags.
 fn tagged(name: &str, address: &str, tags: &[&str]) -> ServiceRegistration {
@@ -16,20 +19,36 @@ fn tagged(name: &str, address: &str, tags: &[&str]) -> ServiceRegistration {
     }
 }
 
-/// Where a request goes: `name:targets`, or what is wrong.
-fn find(routes: &Routes, url: &str) -> String {
+/// Gives `read` what is found for a request.
+fn with_found<T>(
+    routes: &Routes,
+    entry: Option<&Entry>,
+    url: &str,
+    read: impl Fn(Found<'_>) -> T,
+) -> T {
     let (scheme, rest) = url.split_once("://").unwrap();
     let (host, path) = rest.split_at(rest.find('/').unwrap());
+    let is_secure = scheme == "https";
+    let (host, port) = host
+        .split_once(':')
+        .unwrap_or((host, if is_secure { "443" } else { "80" }));
     let headers = HeaderMap::new();
     let request = Request {
         host,
+        port: port.parse().unwrap(),
         method: "GET",
         path: &path::NormalPath::parse(path).unwrap(),
         query: "",
         headers: &headers,
         client: IpAddr::from([10, 0, 0, 9]),
     };
-    match routes.find(&request, scheme == "https") {
+    let standard = Entry::standard(is_secure);
+    read(routes.find_at(entry.unwrap_or(&standard), &request, is_secure))
+}
+
+/// `name:targets`, or what is wrong.
+fn describe(found: Found<'_>) -> String {
+    match found {
         Found::Route(route) => {
             let targets = route.backend.targets.iter().map(|t| t.address.as_str());
             format!("{}:{}", route.name, targets.collect::<Vec<_>>().join(","))
@@ -39,6 +58,20 @@ fn find(routes: &Routes, url: &str) -> String {
         Found::Ambiguous => "ambiguous".to_string(),
         Found::Nothing => "none".to_string(),
     }
+}
+
+/// Where a request to `web` or `websecure` goes.
+fn find(routes: &Routes, url: &str) -> String {
+    with_found(routes, None, url, describe)
+}
+
+/// An entry point of `ingress.tcp`, `web` or `websecure`.
+fn entry(name: &str, port: u16) -> Entry {
+    Entry::from(&EntryPoint {
+        name: name.to_string(),
+        port,
+        is_udp: false,
+    })
 }
 
 #[test]
@@ -77,29 +110,6 @@ fn routers_lead_to_the_working_instances_of_their_service() {
         Vec::from_iter(routes.secure_hosts()),
         ["api", "shop.example"]
     );
-}
-
-#[test]
-fn a_new_version_of_a_service_brings_its_own_routes() {
-    let old = tagged(
-        "web",
-        "10.0.0.1",
-        &["traefik.http.routers.a.rule=Host(`old`)"],
-    );
-    let new = ServiceRegistration {
-        create_index: 2,
-        ..tagged(
-            "web",
-            "10.0.0.2",
-            &["traefik.http.routers.a.rule=Host(`new`)"],
-        )
-    };
-    let routes = Routes::new(&[old, new]);
-    assert_eq!(
-        find(&routes, "http://new/"),
-        "a:10.0.0.2:8080,10.0.0.1:8080"
-    );
-    assert_eq!(find(&routes, "http://old/"), "none");
 }
 
 #[test]
@@ -163,17 +173,13 @@ fn what_is_not_understood_has_no_route_and_is_named() {
     for (tag, reason) in [
         (
             "middlewares=auth@file",
-            "router a: middleware auth@file is not in the tags of a service",
+            "router a: middleware auth@file is not in the file that ingress.file names",
         ),
         ("middlewares=auth", "router a: there is no middleware auth"),
         ("rule=Hots(`a`)", "router a: the matcher Hots is unknown"),
         (
-            "entrypoints=ssh",
-            "router a: entrypoints=ssh: there are web (http) and websecure (https)",
-        ),
-        (
             "service=api@internal",
-            "router a: api@internal is not in the tags of a service",
+            "router a: api@internal is neither in the tags of a service nor in the file that ingress.file names",
         ),
         (
             "service=other",
@@ -188,8 +194,8 @@ fn what_is_not_understood_has_no_route_and_is_named() {
         assert_eq!(problem(&[&tag]), reason);
     }
     for tag in [
-        "traefik.udp.routers.a.entrypoints=dns",
-        "traefik.consulcatalog.connect=true",
+        "traefik.sctp.routers.a.entrypoints=dns",
+        "traefik.enable=yes",
     ] {
         assert_eq!(problem(&[tag]), format!("{tag}: the tag is not supported"));
     }
@@ -241,7 +247,7 @@ fn refused_requests_take_no_other_route_to_their_service() {
         "traefik.http.routers.all.rule=PathPrefix(`/`)",
         "traefik.http.routers.admin.rule=PathPrefix(`/admin`)",
         "traefik.http.routers.admin.middlewares=auth@file",
-        "urlprefix-/inside allow=ip:10.0.0.0/8",
+        "urlprefix-/inside auth=staff",
     ];
     let routes = Routes::new(&[tagged("web", "10.0.0.1", &website)]);
     assert_eq!(find(&routes, "http://a/"), "all:10.0.0.1:8080");
@@ -289,11 +295,7 @@ fn connections_are_routed_by_port_and_host() {
         ("websecure", 443, Some("web.example"), None),
         ("websecure", 6379, None, None),
     ] {
-        let entry = EntryPoint {
-            is_udp: false,
-            name: name.to_string(),
-            port,
-        };
+        let entry = entry(name, port);
         let found = routes.find_tcp(&entry, host, IpAddr::from([10, 0, 0, 9]));
         assert_eq!(
             found.map(|found| found.name.as_str()),
@@ -349,7 +351,7 @@ fn a_guard_that_is_not_understood_closes_its_requests() {
     }
     let misspelled = "traefik.http.router.all.middlewares=auth";
     let routes = Routes::new(&[tagged("web", "10.0.0.1", &[all, misspelled])]);
-    assert_eq!(find(&routes, "http://a/"), "none");
+    assert_eq!(find(&routes, "http://a/"), "refused");
 }
 
 #[test]
@@ -381,12 +383,8 @@ fn a_refused_router_closes_other_services_only_at_its_own_hosts() {
 }
 
 /// The name of the route for a connection with TLS.
-fn find_tcp<'r>(routes: &'r Routes, entry: &str, host: &str) -> Option<&'r str> {
-    let entry = EntryPoint {
-        is_udp: false,
-        name: entry.to_string(),
-        port: 1,
-    };
+fn find_tcp<'r>(routes: &'r Routes, name: &str, host: &str) -> Option<&'r str> {
+    let entry = entry(name, 1);
     let found = routes.find_tcp(&entry, Some(host), IpAddr::from([10, 0, 0, 9]));
     found.map(|route| route.name.as_str())
 }
@@ -398,7 +396,7 @@ fn refused_connections_take_no_other_route_to_their_service() {
         "traefik.tcp.routers.all.entrypoints=db",
         "traefik.tcp.routers.staff.rule=HostSNI(`staff`)",
         "traefik.tcp.routers.staff.tls.options=clientcert@file",
-        "urlprefix-inside/ proto=tcp allow=ip:10.0.0.0/8",
+        "urlprefix-inside/ proto=tcp deny=ip:10.0.0.0/8",
     ];
     let routes = Routes::new(&[tagged("db", "10.0.0.1", &tags)]);
     let found = ["staff", "inside", "other"].map(|host| find_tcp(&routes, "db", host));

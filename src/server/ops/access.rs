@@ -439,6 +439,7 @@ pub(super) fn visible(rights: &Rights, query: &Query, mut body: Body) -> Body {
         | Body::Replicated(_)
         | Body::Rollout(_)
         | Body::Permit(_)
+        | Body::JobIsMeantToRun(_)
         | Body::AclSetting(_)
         | Body::Acl(_) => {}
     }

@@ -14,7 +14,7 @@ use tumen_model::{Namespace, ServiceRegistration, Timestamp};
 use tumen_proxy::routes::certificate::{self, HostCertificate};
 use tumen_proxy::routes::rule::Rule;
 use tumen_proxy::routes::tcp::TlsMode;
-use tumen_proxy::routes::{Backend, Problem, Routes};
+use tumen_proxy::routes::{Backend, Routes, asks_for_routes};
 use tumen_rpc::{NodeRequest, NodeResponse, read};
 
 const ROUTES: [Column; 7] = [
@@ -28,7 +28,7 @@ const ROUTES: [Column; 7] = [
 ];
 const PROBLEMS: [Column; 2] = [text("Service"), text("Why a tag has no effect")];
 
-/// An HTTP or TCP route.
+/// An HTTP, TCP or UDP route.
 struct Row<'a> {
     id: RouteId,
     text: &'a str,
@@ -44,30 +44,28 @@ pub(super) async fn routes(
     services: &[ServiceRegistration],
     shown: impl Fn(&Namespace, &str) -> bool,
 ) -> Markup {
-    // Older servers have no namespaces.
-    let namespaces = source.read(read::namespaces()).await;
-    let owners = HostOwners::new(&namespaces.map(|reply| reply.value).unwrap_or_default());
-    let mut routes = Routes::with_owners(services, owners);
-    routes
-        .list
-        .retain(|route| shown(&route.backend.namespace, &route.backend.service));
-    routes
-        .tcp
-        .retain(|route| shown(&route.backend.namespace, &route.backend.service));
-    routes
-        .problems
-        .retain(|problem| shown(&problem.namespace, &problem.service));
-    if routes.list.is_empty() && routes.tcp.is_empty() && routes.problems.is_empty() {
+    let has_tags =
+        |one: &ServiceRegistration| shown(&one.namespace, &one.name) && asks_for_routes(one);
+    if !services.iter().any(has_tags) {
         return html! {};
     }
     let mut nodes = source.live_nodes().await;
     if let Some(nodes) = &mut nodes {
         nodes.retain(|node| EntryPoint::of_node(node).next().is_some());
-        let ports: Vec<_> = nodes
-            .iter()
-            .flat_map(|node| EntryPoint::of_node(node))
-            .collect();
-        add_missing_ports(&mut routes, &ports);
+    }
+    // Older servers have no namespaces.
+    let namespaces = source.read(read::namespaces()).await;
+    let owners = HostOwners::new(&namespaces.map(|reply| reply.value).unwrap_or_default());
+    let mut routes = Routes::of_nodes(services, owners, nodes.as_deref().unwrap_or_default());
+    let is_shown = |backend: &Backend| shown(&backend.namespace, &backend.service);
+    routes.list.retain(|route| is_shown(&route.backend));
+    routes.tcp.retain(|route| is_shown(&route.backend));
+    routes.udp.retain(|route| is_shown(&route.backend));
+    routes
+        .problems
+        .retain(|problem| shown(&problem.namespace, &problem.service));
+    if rows(&routes).is_empty() && routes.problems.is_empty() {
+        return html! {};
     }
     let (responses, note) = source
         .request_all(
@@ -121,21 +119,6 @@ pub(super) async fn routes(
     }
 }
 
-fn add_missing_ports(routes: &mut Routes, ports: &[EntryPoint]) {
-    let unserved = routes
-        .tcp
-        .iter()
-        .filter(|route| !ports.iter().any(|port| route.is_at(port)));
-    routes.problems.extend(unserved.map(|route| Problem {
-        namespace: route.backend.namespace.clone(),
-        service: route.backend.service.clone(),
-        reason: format!(
-            "TCP router {}: no client has its port in ingress.tcp",
-            route.name
-        ),
-    }));
-}
-
 /// The requests and the errors of each route.
 fn add_up(responses: &[NodeResponse]) -> BTreeMap<&RouteId, [u64; 2]> {
     let mut counts: BTreeMap<_, [u64; 2]> = BTreeMap::new();
@@ -162,10 +145,23 @@ fn rows(routes: &Routes) -> Vec<Row<'_>> {
     let http = routes.list.iter().map(|route| Row {
         id: id(&route.backend, &route.name, false),
         text: &route.text,
-        protocol: match (route.plain, route.secure) {
-            (true, true) => "http, https".to_string(),
-            (true, false) => "http".to_string(),
-            (false, _) => "https".to_string(),
+        protocol: {
+            let schemes = [(route.plain, "http"), (route.secure, "https")];
+            let schemes: Vec<_> = schemes
+                .iter()
+                .filter(|(has, _)| *has)
+                .map(|(_, name)| *name)
+                .collect();
+            let standard = [EntryPoint::HTTP, EntryPoint::HTTPS];
+            if route
+                .entry_points
+                .iter()
+                .all(|name| standard.contains(&name.as_str()))
+            {
+                schemes.join(", ")
+            } else {
+                format!("{} {}", schemes.join(", "), route.entry_points.join(", "))
+            }
         },
         secured: route.secure.then_some(&route.rule),
         backend: &route.backend,
@@ -184,7 +180,14 @@ fn rows(routes: &Routes) -> Vec<Row<'_>> {
             backend: &route.backend,
         }
     });
-    http.chain(tcp).collect()
+    let udp = routes.udp.iter().map(|route| Row {
+        id: id(&route.backend, &route.name, true),
+        text: "",
+        protocol: format!("udp {}", route.entry_points.join(", ")),
+        secured: None,
+        backend: &route.backend,
+    });
+    http.chain(tcp).chain(udp).collect()
 }
 
 /// The certificates of hosts that the viewer may read.

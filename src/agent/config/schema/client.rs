@@ -389,6 +389,12 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
         ),
     ),
     (
+        "client.ingress.file",
+        Supported(
+            "Traefik's dynamic configuration in YAML or TOML, with the middlewares, servers transports and TLS options that tags call `NAME@file`. It is read again when it changes.",
+        ),
+    ),
+    (
         "client.ingress.max_conns",
         Supported("How many connections each port has at once; others wait. Default `10000`."),
     ),

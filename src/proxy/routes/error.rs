@@ -1,0 +1,39 @@
+//! Why a router has no route.
+
+use super::backend::BackendError;
+use super::options::OptionError;
+
+/// The texts continue "router NAME: ".
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum RouterError {
+    #[error(transparent)]
+    Option(#[from] OptionError),
+    #[error(transparent)]
+    Backend(#[from] BackendError),
+    #[error("{0}")]
+    Rule(String),
+    #[error("it may need a tag that is not supported")]
+    Incomplete,
+    #[error("there is no middleware {0}")]
+    NoMiddleware(String),
+    #[error("middleware {name}: {reason}")]
+    Middleware { name: String, reason: String },
+    #[error("it has too many middlewares")]
+    TooManyMiddlewares,
+    #[error("the only middleware for TCP is ipallowlist")]
+    NotForTcp,
+    #[error("{kind} {name}@file is not in the file that ingress.file names")]
+    NotInFile { kind: &'static str, name: String },
+    #[error("{0} is neither in the tags of a service nor in the file that ingress.file names")]
+    Provider(String),
+    #[error("its service {0} is not in the same tags")]
+    NoService(String),
+    #[error("it must name one of the services in the tags")]
+    SeveralServices,
+    #[error("without tls, clients name no host: use HostSNI(`*`)")]
+    HostWithoutTls,
+    #[error("a rule for all hosts needs entrypoints")]
+    NoEntryPoints,
+    #[error("{0}")]
+    Fabio(&'static str),
+}
