@@ -52,7 +52,12 @@ impl IntoResponse for BodyError {
 }
 
 pub(super) struct State {
+    /// What has been read from `body`, and put back.
+    ahead: Bytes,
     body: Incoming,
+    /// How many bytes have arrived, and how many may.
+    size: u64,
+    size_max: u64,
     is_read: bool,
     has_ended: bool,
     /// `None`: it may take any time.
@@ -70,6 +75,10 @@ impl State {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<Frame<Bytes>>, BodyError>> {
         self.error.map_or(Ok(()), Err)?;
+        if !self.ahead.is_empty() {
+            self.is_read = true;
+            return Poll::Ready(Ok(Some(Frame::data(std::mem::take(&mut self.ahead)))));
+        }
         let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
             return self.poll_late(cx).map(|()| Err(BodyError::Late));
         };
@@ -80,6 +89,9 @@ impl State {
                 .and_then(Frame::data_ref)
                 .map_or(0, Bytes::len),
         );
+        if self.size > self.size_max {
+            return Poll::Ready(Err(BodyError::TooLarge));
+        }
         self.has_ended = frame.as_ref().is_none_or(Frame::is_trailers) || self.body.is_end_stream();
         Poll::Ready(Ok(frame))
     }
@@ -95,7 +107,14 @@ impl State {
         timer.as_mut().poll(cx)
     }
 
+    fn size_hint(&self) -> SizeHint {
+        let rest = self.body.size_hint().exact();
+        let all = rest.map(|rest| rest.saturating_add(self.ahead.len() as u64));
+        all.map_or_else(SizeHint::new, SizeHint::with_exact)
+    }
+
     fn arrived(&mut self, bytes: usize) {
+        self.size += bytes as u64;
         self.is_read = true;
         if let (Some(clock), Some((deadline, _))) = (&self.clock, self.timer.take()) {
             self.patience = deadline.saturating_duration_since(clock.now());
@@ -112,7 +131,10 @@ impl SharedBody {
             return Self::Whole(Bytes::new());
         }
         Self::Arriving(Arc::new(Mutex::new(State {
+            ahead: Bytes::new(),
             body,
+            size: 0,
+            size_max: u64::MAX,
             is_read: false,
             has_ended: false,
             clock: clock.cloned(),
@@ -144,7 +166,17 @@ impl SharedBody {
         self.state(|state| state.has_ended).unwrap_or(true)
     }
 
-    /// Reads all of it, without its trailers.
+    /// Makes it fail beyond `max` bytes. Returns false if it is known to have more.
+    pub(super) fn limit(&self, max: u64) -> bool {
+        let Self::Arriving(state) = self else {
+            return self.size_hint().lower() <= max;
+        };
+        let mut state = state.lock();
+        state.size_max = state.size_max.min(max);
+        state.size.saturating_add(state.body.size_hint().lower()) <= max
+    }
+
+    /// Reads all of it, without its trailers. If it is too large, its clones have lost nothing.
     pub(super) async fn read(mut self, max: usize) -> Result<Bytes, BodyError> {
         let mut all = Vec::new();
         while self.size_hint().lower().saturating_add(all.len() as u64) <= max as u64 {
@@ -152,6 +184,12 @@ impl SharedBody {
                 return Ok(all.into());
             };
             all.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        }
+        if let Self::Arriving(state) = &self
+            && !all.is_empty()
+        {
+            let mut state = state.lock();
+            (state.ahead, state.is_read) = (all.into(), false);
         }
         Err(BodyError::TooLarge)
     }
@@ -181,14 +219,17 @@ impl Body for SharedBody {
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Whole(bytes) => bytes.is_empty(),
-            Self::Arriving(state) => state.lock().body.is_end_stream(),
+            Self::Arriving(state) => {
+                let state = state.lock();
+                state.ahead.is_empty() && state.body.is_end_stream()
+            }
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            Self::Arriving(state) => state.lock().body.size_hint(),
+            Self::Arriving(state) => state.lock().size_hint(),
         }
     }
 }

@@ -35,7 +35,6 @@ pub(crate) enum Failure {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Unanswered {
     /// Whether an instance may have seen the request.
-    #[allow(dead_code, reason = "for middlewares")]
     pub(crate) was_sent: bool,
 }
 

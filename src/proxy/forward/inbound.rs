@@ -151,19 +151,19 @@ impl Inbound {
     }
 
     /// Whether all of the body can still be sent.
-    #[allow(dead_code, reason = "for middlewares")]
     pub(crate) fn is_whole(&self) -> bool {
         self.body.is_whole()
     }
 
     /// Reads the body, which can then be sent any number of times.
-    #[allow(dead_code, reason = "for middlewares")]
     pub(crate) async fn buffer(&mut self, max: usize) -> Result<Bytes, BodyError> {
         let bytes = self.body.clone().read(max).await?;
         self.parts.headers.remove(EXPECT);
-        self.parts
-            .headers
-            .insert(CONTENT_LENGTH, bytes.len().into());
+        if !bytes.is_empty() {
+            self.parts
+                .headers
+                .insert(CONTENT_LENGTH, bytes.len().into());
+        }
         self.body = SharedBody::Whole(bytes.clone());
         Ok(bytes)
     }
@@ -173,6 +173,15 @@ impl Inbound {
         let said = || self.headers().get("x-forwarded-proto");
         self.client.is_secure
             || self.client.is_trusted && said().is_some_and(|one| one == "https" || one == "wss")
+    }
+
+    /// Makes the body fail beyond `max` bytes. Returns false if it is known to have more.
+    pub(crate) fn limit_body(&self, max: usize) -> bool {
+        self.body.limit(max as u64)
+    }
+
+    pub(crate) fn extensions(&self) -> &hyper::http::Extensions {
+        &self.parts.extensions
     }
 
     pub(crate) fn for_rules(&self) -> rule::Request<'_> {

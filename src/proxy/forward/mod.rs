@@ -19,7 +19,6 @@ use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 
-#[allow(unused_imports, reason = "for middlewares")]
 pub(crate) use self::body::BodyError;
 use self::body::SharedBody;
 pub(crate) use self::failure::{Failure, Unanswered};
@@ -78,7 +77,6 @@ impl Forwarder {
     }
 
     /// Sends a request of the proxy's own.
-    #[allow(dead_code, reason = "for middlewares")]
     pub(super) async fn ask(
         &self,
         address: &str,

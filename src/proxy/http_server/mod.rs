@@ -14,6 +14,7 @@ use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use self::exchange::Exchange;
 #[cfg(test)]
@@ -50,6 +51,13 @@ impl Client {
             is_trusted: false,
         }
     }
+}
+
+/// The result of a client's TLS handshake. Requests have it in their extensions, in an `Arc`.
+#[derive(Debug, Default)]
+pub(crate) struct Secrecy {
+    /// Those of the client, its own first.
+    pub(crate) certificates: Vec<CertificateDer<'static>>,
 }
 
 /// Responds to requests with HTTP/1.1 or HTTP/2, until the connection or `tasks` end.

@@ -136,6 +136,10 @@ impl Ingress {
             count("denied");
             return Err("its address is not allowed".to_string());
         }
+        let Some(_slot) = self.steps.open(route, from.ip()) else {
+            count("denied");
+            return Err("its address has too many connections".to_string());
+        };
         if route.tls == TlsMode::Terminate {
             conn = self.decrypt(conn, &self.tls_for_tcp).await?;
         }

@@ -8,7 +8,6 @@ use axum::response::{IntoResponse, Redirect};
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 
-use super::steps::Next;
 use super::{Ingress, challenge};
 use crate::forward::Inbound;
 use crate::http_server::{self, Client, text};
@@ -76,13 +75,7 @@ impl Ingress {
             Found::Nothing => return text(StatusCode::NOT_FOUND, "404 page not found\n"),
         };
         let backend = &route.backend;
-        let response = match self.steps.before(route, &mut request).await {
-            Next::Respond(response) => *response,
-            Next::Forward(after) => {
-                let response = self.forwarder.forward(backend, request).await;
-                after.apply(response).await
-            }
-        };
+        let response = self.steps.respond(route, request, &self.forwarder).await;
         let status = response.status();
         let labels = [
             ("service", backend.service.as_str()),

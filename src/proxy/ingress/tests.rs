@@ -1,6 +1,7 @@
 mod connections;
 mod guards;
 mod handover;
+mod middlewares;
 mod tcp;
 
 use std::net::SocketAddr;
@@ -244,7 +245,7 @@ async fn some_requests_are_answered_by_the_ingress_itself() {
         ("/auth", right, 200, "from 10.0.0.1"),
         ("/few", "", 200, ""),
         ("/few", "", 429, "retry-after: 1"),
-        ("/moved", "", 302, "location: https://shop.example/new"),
+        ("/moved", "", 302, "location: https://Shop.Example/new"),
         ("/inside", "", 403, ""),
     ] {
         let response = world.get(path, headers).await;

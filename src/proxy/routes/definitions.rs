@@ -98,7 +98,9 @@ impl Definitions {
             for name in self.middlewares[kind].keys() {
                 let found = middlewares(&[format!("{name}@file")], &Scope::of_file(self, kind));
                 found.map_err(|error| match error {
-                    RouterError::Middleware { name, reason } => invalid(section, &name, reason),
+                    RouterError::Middleware { name, reason } => {
+                        invalid(section, &name, reason.to_string())
+                    }
                     other => invalid(section, name, other.to_string()),
                 })?;
             }

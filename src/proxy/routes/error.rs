@@ -1,6 +1,7 @@
 //! Why a router has no route.
 
 use super::backend::BackendError;
+use super::middleware::MiddlewareError;
 use super::options::OptionError;
 
 /// The texts continue "router NAME: ".
@@ -17,11 +18,16 @@ pub(super) enum RouterError {
     #[error("there is no middleware {0}")]
     NoMiddleware(String),
     #[error("middleware {name}: {reason}")]
-    Middleware { name: String, reason: String },
+    Middleware {
+        name: String,
+        reason: MiddlewareError,
+    },
     #[error("it has too many middlewares")]
     TooManyMiddlewares,
-    #[error("the only middleware for TCP is ipallowlist")]
+    #[error("the only middlewares for TCP are inflightconn, and ipallowlist without ipstrategy")]
     NotForTcp,
+    #[error("inflightconn is a middleware for TCP")]
+    OnlyForTcp,
     #[error("{kind} {name}@file is not in the file that ingress.file names")]
     NotInFile { kind: &'static str, name: String },
     #[error("{0} is neither in the tags of a service nor in the file that ingress.file names")]

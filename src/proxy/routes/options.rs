@@ -28,12 +28,6 @@ pub enum OptionError {
     Unsupported(String),
 }
 
-impl From<OptionError> for String {
-    fn from(error: OptionError) -> Self {
-        error.to_string()
-    }
-}
-
 impl FromIterator<(String, String)> for Options {
     fn from_iter<I: IntoIterator<Item = (String, String)>>(options: I) -> Self {
         Self(options.into_iter().collect())

@@ -25,8 +25,17 @@ pub enum Hash {
     Sha1([u8; 20]),
 }
 
+/// Why a text is not taken as a hash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HashError {
+    #[error("the cost of a bcrypt hash must be at most {COST_MAX}")]
+    Cost,
+    #[error("the hash of a password is neither bcrypt nor MD5 nor SHA-1 of htpasswd")]
+    Kind,
+}
+
 impl Hash {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, HashError> {
         // In other files, a `$` is written twice.
         let text = text.replace("$$", "$");
         if ["$2a$", "$2b$", "$2y$"]
@@ -39,9 +48,7 @@ impl Hash {
                 .and_then(|cost| cost.parse::<u32>().ok());
             return match cost {
                 Some(..=COST_MAX) => Ok(Self::Bcrypt(text)),
-                _ => Err(format!(
-                    "the cost of a bcrypt hash must be at most {COST_MAX}"
-                )),
+                _ => Err(HashError::Cost),
             };
         }
         if let Some((salt, _)) = text
@@ -56,7 +63,7 @@ impl Hash {
         if let Some(sha) = sha.and_then(|sha| sha.try_into().ok()) {
             return Ok(Self::Sha1(sha));
         }
-        Err("the hash of a password is neither bcrypt nor MD5 nor SHA-1 of htpasswd".to_string())
+        Err(HashError::Kind)
     }
 
     /// Whether this is the hash of `password`. With bcrypt it takes a large part of a second.

@@ -94,10 +94,13 @@ pub(super) fn middlewares(
         let (name, options, inner) = scope.find(&name)?;
         let parsed = Middleware::parse(&options).map_err(|reason| RouterError::Middleware {
             name: name.to_string(),
-            reason: reason.to_string(),
+            reason,
         });
         match parsed? {
             Middleware::Chain(names) => open.extend(names.into_iter().rev().map(|n| (n, inner))),
+            Middleware::InFlightConn(_) if scope.kind == Kind::Http => {
+                return Err(RouterError::OnlyForTcp);
+            }
             one => all.push(one),
         }
     }

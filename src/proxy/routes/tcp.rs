@@ -11,7 +11,7 @@ use super::entry::Entry;
 pub use super::entry::entry_point;
 use super::error::RouterError;
 use super::labels::Kind;
-use super::middleware::Middleware;
+use super::middleware::{IpStrategy, Middleware};
 use super::options::Options;
 use super::path::NormalPath;
 use super::router::{Scope, Tls, middlewares, take_entry_points, take_priority};
@@ -39,6 +39,8 @@ pub struct TcpRoute {
     pub(crate) tls_options: Option<Arc<Options>>,
     /// A client must be in each of these lists.
     allow_lists: Vec<Vec<IpRange>>,
+    /// How many connections one address may have.
+    pub(crate) connections_max: Option<u64>,
     pub backend: Backend,
     pub(super) origin: Origin,
 }
@@ -79,10 +81,16 @@ impl TcpRoute {
             None => middlewares(&options.take_list("middlewares"), scope)?,
         };
         options.finish()?;
-        let ranges = |middleware| match middleware {
-            Middleware::IpAllowList { ranges, .. } => Ok(ranges),
-            _ => Err(RouterError::NotForTcp),
-        };
+        let (mut allow_lists, mut connections_max) = (Vec::new(), Vec::new());
+        for middleware in middlewares {
+            match middleware {
+                Middleware::IpAllowList {
+                    ranges, strategy, ..
+                } if strategy == IpStrategy::default() => allow_lists.push(ranges),
+                Middleware::InFlightConn(amount) => connections_max.push(amount),
+                _ => return Err(RouterError::NotForTcp),
+            }
+        }
         Ok(Self {
             name: router.name.clone(),
             text,
@@ -92,10 +100,8 @@ impl TcpRoute {
             domains: tls.domains,
             resolver: tls.resolver,
             tls_options: tls.options,
-            allow_lists: middlewares
-                .into_iter()
-                .map(ranges)
-                .collect::<Result<_, _>>()?,
+            allow_lists,
+            connections_max: connections_max.into_iter().min(),
             backend: router.backend(scope.file)?,
             origin: Origin {
                 keys: index::keys(&rule),

@@ -1,0 +1,48 @@
+//! The middlewares that change the path.
+
+use axum::response::IntoResponse;
+use hyper::header::{HeaderName, HeaderValue};
+
+use super::Own;
+use crate::forward::{Inbound, remove_alike};
+use crate::routes::middleware::{Middleware, Rewrite};
+use crate::routes::path::{NormalPath, PathError};
+
+const PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+const REPLACED: HeaderName = HeaderName::from_static("x-replaced-path");
+
+impl From<PathError> for Own {
+    fn from(error: PathError) -> Self {
+        error.into_response().into()
+    }
+}
+
+pub(super) fn strip(middleware: &Middleware, request: &mut Inbound) -> Result<(), PathError> {
+    let found = middleware.stripped(request.path());
+    let Some(prefix) = found.filter(|prefix| !prefix.is_empty()) else {
+        return Ok(());
+    };
+    let rest = NormalPath::rewritten(&request.path().as_str()[prefix.len()..])?;
+    if let Ok(prefix) = HeaderValue::try_from(prefix) {
+        request.headers_mut().append(PREFIX, prefix);
+    }
+    request.set_path(rest)
+}
+
+pub(super) fn prepend(prefix: &str, request: &mut Inbound) -> Result<(), PathError> {
+    let new = format!("{prefix}{}", request.path().as_str());
+    request.set_path(NormalPath::rewritten(&new)?)
+}
+
+pub(super) fn replace(new: &str, request: &mut Inbound) -> Result<(), PathError> {
+    remove_alike(request.headers_mut(), &REPLACED);
+    if let Ok(old) = HeaderValue::try_from(request.path().encoded()) {
+        request.headers_mut().insert(REPLACED, old);
+    }
+    request.set_path(NormalPath::rewritten(new)?)
+}
+
+pub(super) fn rewrite(rewrite: &Rewrite, request: &mut Inbound) -> Result<(), PathError> {
+    let new = rewrite.apply(request.path().as_str())?;
+    new.map_or(Ok(()), |new| replace(&new, request))
+}
