@@ -61,16 +61,22 @@ impl Load {
 }
 
 fn request(at: SocketAddr) -> std::io::Result<String> {
+    request_for("web", at)
+}
+
+fn request_for(host: &str, at: SocketAddr) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(at)?;
     stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-    stream.write_all(b"GET / HTTP/1.1\r\nHost: web\r\nConnection: close\r\n\r\n")?;
+    stream.write_all(
+        format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").as_bytes(),
+    )?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     Ok(response)
 }
 
 /// Two instances on the clients without an ingress.
-fn job(version: u32) -> String {
+fn job(version: u32, canaries: u32) -> String {
     format!(
         r#"
 job "web" {{
@@ -82,6 +88,7 @@ job "web" {{
   group "web" {{
     count = 2
     update {{
+      canary           = {canaries}
       min_healthy_time = "0s"
     }}
     migrate {{
@@ -93,7 +100,8 @@ job "web" {{
     service {{
       name = "web"
       port = "http"
-      tags = ["traefik.enable=true"]
+      tags = ["traefik.http.routers.web.rule=Host(`web`)"]
+      canary_tags = ["traefik.http.routers.web.rule=Host(`canary`)"]
       check {{
         type     = "http"
         path     = "/"
@@ -133,12 +141,16 @@ fn no_request_fails_while_instances_are_replaced() {
     let entry: SocketAddr = entry.split(' ').next().unwrap().parse().unwrap();
 
     let path = nets.dir.path().join("web.nomad.hcl");
-    let run = |version| {
-        fs::write(&path, job(version)).unwrap();
-        nets.run(&format!("job run -address={http} {}", path.display()))
-            .ok();
+    let run = |version, canaries| {
+        fs::write(&path, job(version, canaries)).unwrap();
+        let detach = format!("-detach={}", canaries > 0);
+        nets.run(&format!(
+            "job run -address={http} {detach} {}",
+            path.display()
+        ))
+        .ok();
     };
-    run(1);
+    run(1, 0);
     eventually("the service has a route", || {
         let response = request(entry).ok()?;
         response.contains("version 1").then_some(())
@@ -155,11 +167,34 @@ fn no_request_fails_while_instances_are_replaced() {
         });
     };
     let load = Load::start(entry);
-    run(2);
+    run(2, 0);
     settled();
     let update = load.stop();
     assert!(request(entry).unwrap().contains("version 2"));
     assert!(update.failed.is_empty(), "{update:?}");
+
+    // With as many canaries as instances, the promotion stops all old ones at once.
+    let load = Load::start(entry);
+    run(3, 2);
+    eventually("the canaries are healthy", || {
+        let deployment = get_json(&format!("{http}/v1/job/web/deployment"))?;
+        let is_ready =
+            deployment["JobVersion"] == 2 && deployment["TaskGroups"]["web"]["HealthyAllocs"] == 2;
+        let response = request_for("canary", entry).ok()?;
+        (is_ready && response.contains("version 3")).then_some(())
+    });
+    assert!(request(entry).unwrap().contains("version 2"));
+    nets.run(&format!("job promote -address={http} web")).ok();
+    settled();
+    let promotion = load.stop();
+    assert!(request(entry).unwrap().contains("version 3"));
+    assert!(promotion.failed.is_empty(), "{promotion:?}");
+
+    let load = Load::start(entry);
+    nets.run(&format!("job restart -address={http} -yes web"))
+        .ok();
+    let restart = load.stop();
+    assert!(restart.failed.is_empty(), "{restart:?}");
 
     let nodes = get_json(&format!("{http}/v1/nodes")).unwrap();
     let mut nodes = nodes.as_array().unwrap().iter();
@@ -175,7 +210,7 @@ fn no_request_fails_while_instances_are_replaced() {
     let drained = load.stop();
     assert!(drained.failed.is_empty(), "{drained:?}");
     drain("-disable");
-    run(3);
+    run(4, 0);
 
     // A machine dies: its agent and the instances.
     let load = Load::start(entry);
@@ -197,6 +232,6 @@ fn no_request_fails_while_instances_are_replaced() {
 
     // Without servers, the last known routes count.
     nets.run("testnet kill s1").ok();
-    assert!(request(entry).unwrap().contains("version 3"));
+    assert!(request(entry).unwrap().contains("version 4"));
     nets.run("testnet down").ok();
 }
