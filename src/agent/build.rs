@@ -32,6 +32,7 @@ use super::acl::AclSwitch;
 use super::audit;
 use super::client_role::{self, ClientContext};
 use super::config::{Addrs, Config};
+use super::consul;
 use super::dirs::{self, Dirs};
 use super::error::BuildError;
 use super::ingress;
@@ -66,7 +67,7 @@ pub struct Agent {
     /// Ends by itself once the server belongs to a cluster.
     pub(super) bootstrap: Option<Subsystem>,
     pub(super) client: Option<(Client, Identity)>,
-    /// The name server and the ingress for requests from outside.
+    /// The name server, the ingress for requests from outside, and Consul's API.
     pub(super) proxies: Vec<Subsystem>,
     pub(super) reloads: ReloadRequests,
     /// The cluster, for the client's own work.
@@ -90,6 +91,7 @@ impl Agent {
     ) -> Result<Self, BuildError> {
         let Sockets {
             http,
+            consul,
             rpc,
             serf,
             addrs: bound,
@@ -111,7 +113,7 @@ impl Agent {
             None => builder.acl_of_client.subscribe(),
         };
         let acl = AclSwitch::new(&builder.config, acl_status.clone());
-        let permits = Permits::new(api.clone(), acl_status, builder.addrs.rpc);
+        let permits = Permits::new(api.clone(), acl_status.clone(), builder.addrs.rpc);
         let (sockets, opened) = task_sockets();
         let (bridges, gateways) = gateways();
         let client = builder
@@ -142,6 +144,7 @@ impl Agent {
         };
         let apis = (&api, own_api);
         let app = builder.http_app(apis, &local, client.as_ref(), &peers.federation, permits);
+        let consul = consul::start(consul, (&app, &builder.tls), acl_status, process);
         let http = builder.serve_http((http, opened, from_regions), app, renewal);
         let joiner = peers.joiner;
         let start_join = builder.config.join.once;
@@ -156,7 +159,11 @@ impl Agent {
             server: server.map(|s| (s.consensus, s.running)),
             bootstrap: None,
             client: client.zip(identity),
-            proxies: name_server.into_iter().chain(ingress).collect(),
+            proxies: name_server
+                .into_iter()
+                .chain(ingress)
+                .chain(consul)
+                .collect(),
             api: node_api,
             reloads: builder.reloads,
             pool: builder.pool,

@@ -179,6 +179,7 @@ fn node_config(
         host_networks: host_networks(settings),
         entry_points: settings.ingress.entry_points.clone(),
         advertising: settings.advertising.clone(),
+        consul_attributes: super::consul::attributes(config, addrs),
         eligible: !settings.default_ineligible,
         version: VERSION.to_string(),
         revision: revision::get().to_string(),

@@ -25,6 +25,7 @@ mod build;
 mod client_role;
 pub mod command;
 pub mod config;
+mod consul;
 mod dirs;
 mod error;
 mod ingress;

@@ -40,6 +40,7 @@ pub(super) fn start(
         own: Arc::default(),
         address: config.advertise.rpc.ip(),
         recursors: config.recursors.as_slice().into(),
+        consul: super::consul::address(config, config.advertise),
     };
     let run = server.run(addr, gateways, tasks);
     Some(Subsystem::start("dns", token, process, run))

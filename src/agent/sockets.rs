@@ -15,6 +15,8 @@ use super::error::BuildError;
 /// Bound sockets that are not served yet.
 pub(super) struct Sockets {
     pub(super) http: Box<dyn Listener>,
+    /// One for each address of Consul's API.
+    pub(super) consul: Vec<Box<dyn Listener>>,
     pub(super) rpc: Box<dyn Listener>,
     pub(super) serf: gossip::Bound,
     pub(super) addrs: Addrs,
@@ -44,6 +46,12 @@ pub(super) async fn bind(env: &Env, config: &Config) -> Result<Sockets, BuildErr
         }
         http = Box::new(Listeners(all));
     }
+    let mut consul = Vec::new();
+    for addr in &config.consul {
+        let listener = env.net.listen(*addr).await;
+        let what = "failed to serve Consul's API (ports.consul)";
+        consul.push(listener.map_err(fail(what, "tcp", *addr))?);
+    }
     let listen_rpc = |addr| env.network_runtime.within(env.net.listen(addr));
     let mut rpc = listen_rpc(wanted.rpc).await;
     if in_use(&rpc) && !config.ports.rpc_required {
@@ -63,6 +71,7 @@ pub(super) async fn bind(env: &Env, config: &Config) -> Result<Sockets, BuildErr
     };
     Ok(Sockets {
         http,
+        consul,
         rpc,
         serf,
         addrs,

@@ -348,6 +348,7 @@ pub(super) fn config() -> Config {
             revision: String::new(),
             entry_points: Vec::new(),
             advertising: Default::default(),
+            consul_attributes: BTreeMap::new(),
         },
         alloc_dir: "/allocs".into(),
         max_kill_timeout: Duration::from_secs(30),

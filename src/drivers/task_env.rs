@@ -21,6 +21,10 @@ use tumen_model::{Allocation, ConfigValue, Node};
 /// The name of the Task API's socket in the directory for secrets.
 pub const API_SOCKET: &str = "api.sock";
 
+/// The attribute of a node that serves Consul's API, with its address as `CONSUL_HTTP_ADDR` has it.
+pub const CONSUL_ADDRESS_ATTRIBUTE: &str = "unique.consul.http_addr";
+const CONSUL_ADDRESS: &str = "CONSUL_HTTP_ADDR";
+
 /// How many variables of an `env` block may refer to each other in a row, in any order.
 const CHAIN_MAX: usize = 16;
 /// The prefixes of variables whose names keep the dashes of a port's label.
@@ -84,6 +88,12 @@ impl TaskEnv {
         };
         env.describe_task(placed.alloc, task, paths);
         env.describe(placed, Some(task));
+        // An operator who has set the variable for the agent means another Consul.
+        if let Some(address) = placed.node.attributes.get(CONSUL_ADDRESS_ATTRIBUTE)
+            && !env.inherited.contains_key(CONSUL_ADDRESS)
+        {
+            env.set(CONSUL_ADDRESS, address);
+        }
         env.add_env(&task.env);
         env
     }

@@ -14,6 +14,7 @@ use super::context::Ctx;
 use super::error::HttpError;
 use super::identity;
 use tumen_dto::Rfc3339Time;
+use tumen_model::Caller;
 use tumen_model::Timestamp;
 use tumen_model::error_chain;
 use tumen_model::glob;
@@ -143,7 +144,10 @@ async fn caller(ctx: &Ctx) -> Value {
         return Value::Null;
     }
     let query = |read| Query {
-        caller: identity::page_viewer(&ctx.headers),
+        caller: match &ctx.caller {
+            Caller::Anonymous => identity::page_viewer(&ctx.headers),
+            named => named.clone(),
+        },
         ..Query::stale(read)
     };
     let Ok(reply) = read::acl_own_token().send(&*ctx.app.api, query).await else {

@@ -12,6 +12,7 @@ use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
 
 use tumen_env::TaskSet;
+use tumen_model::Caller;
 use tumen_model::text::address::IpRange;
 use tumen_rpc::{CallerApi, CallerNodes};
 
@@ -24,7 +25,7 @@ use super::kept_json::KeptJson;
 use super::origin::OriginPolicy;
 use super::params::Params;
 use super::response_budget::ResponseBudget;
-use super::{App, identity, page_form, routes};
+use super::{App, ConsulApi, consul, identity, page_form, routes};
 
 /// The largest request header, in bytes. hyper refuses those with more than 100 lines itself, but
 /// looks at the size only between two reads.
@@ -48,6 +49,8 @@ pub(super) struct RequestHandler {
     bodies: BodyReader,
     pub(super) response_budget: ResponseBudget,
     kept_json: KeptJson,
+    /// What takes the place of the routes and pages.
+    consul: Option<ConsulApi>,
 }
 
 impl RequestHandler {
@@ -73,6 +76,7 @@ impl RequestHandler {
             app,
             tasks,
             needs_token: false,
+            consul: None,
             trusted_proxies: info.trusted_proxies.clone(),
         }
     }
@@ -94,6 +98,14 @@ impl RequestHandler {
         }
     }
 
+    /// A handler for the port of Consul's API.
+    pub(super) fn for_consul(app: App, tasks: TaskSet, loopback: bool, api: ConsulApi) -> Self {
+        let mut handler = Self::new(App { pages: None, ..app }, tasks, loopback);
+        handler.origins.accept_cluster_names();
+        handler.consul = Some(api);
+        handler
+    }
+
     pub(super) fn is_trusted_proxy(&self, ip: IpAddr) -> bool {
         self.trusted_proxies.iter().any(|range| range.contains(ip))
     }
@@ -107,7 +119,9 @@ impl RequestHandler {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         // Boxed, so that a blocking query does not keep the space of this future.
         let mut response = match Box::pin(self.context(request, from)).await {
-            Ok(ctx) if page_form::is_form(&ctx.method, &ctx.path) => self.form(&ctx, from).await,
+            Ok(ctx) if self.consul.is_none() && page_form::is_form(&ctx.method, &ctx.path) => {
+                self.form(&ctx, from).await
+            }
             Ok(ctx) => self.respond(&ctx, from).await,
             Err(error) => with_connection_close(error.into_response()),
         };
@@ -136,14 +150,14 @@ impl RequestHandler {
     /// Calls the route, and records the request in the audit log.
     pub(super) async fn respond(&self, ctx: &Ctx, from: SocketAddr) -> Response {
         let Some(audit) = &self.app.audit else {
-            let response = routes::dispatch(ctx).await;
+            let response = self.dispatch(ctx).await;
             return response.unwrap_or_else(HttpError::into_response);
         };
         let entry = match Box::pin(audit.begin(ctx, from)).await {
             Ok(entry) => entry,
             Err(error) => return error.into_response(),
         };
-        let (response, error) = match routes::dispatch(ctx).await {
+        let (response, error) = match self.dispatch(ctx).await {
             Ok(response) => (response, String::new()),
             Err(error) => {
                 let text = error.text.clone();
@@ -156,6 +170,22 @@ impl RequestHandler {
         }
     }
 
+    async fn dispatch(&self, ctx: &Ctx) -> Result<Response, HttpError> {
+        match &self.consul {
+            Some(api) => Box::pin(consul::dispatch(api, ctx)).await,
+            None => routes::dispatch(ctx).await,
+        }
+    }
+
+    /// Who sends a request. `is_page`: whether the cookie of the web UI counts.
+    fn caller(&self, request: &Parts, is_page: bool) -> Caller {
+        match (&self.consul, is_page) {
+            (Some(_), _) => identity::consul_caller(request),
+            (None, true) => identity::page_viewer(&request.headers),
+            (None, false) => identity::caller(&request.headers),
+        }
+    }
+
     /// Reads the request's body and creates the context for its route.
     async fn context(&self, request: Request, from: SocketAddr) -> Result<Box<Ctx>, HttpError> {
         let (mut parts, body) = request.into_parts();
@@ -164,11 +194,8 @@ impl RequestHandler {
         self.check_attempts(&parts, from.ip()).await?;
         let mut app = self.app.clone();
         let of_page = identity::api_path_of_page(parts.uri.path()).filter(|_| app.pages.is_some());
-        let caller = if of_page.is_some() || page_form::is_form(&parts.method, parts.uri.path()) {
-            identity::page_viewer(&parts.headers)
-        } else {
-            identity::caller(&parts.headers)
-        };
+        let is_page = of_page.is_some() || page_form::is_form(&parts.method, parts.uri.path());
+        let caller = self.caller(&parts, is_page);
         if self.needs_token {
             identity::authenticate(&*app.api, &caller).await?;
         }
@@ -211,14 +238,10 @@ impl RequestHandler {
             return Ok(());
         }
         let (path, now) = (request.uri.path(), self.app.env.clock.now());
-        if signs_in(&request.method, path) {
+        if self.consul.is_none() && signs_in(&request.method, path) {
             return self.attempts.check_address(now, from);
         }
-        let caller = if path.starts_with("/ui/") {
-            identity::page_viewer(&request.headers)
-        } else {
-            identity::caller(&request.headers)
-        };
+        let caller = self.caller(request, path.starts_with("/ui/"));
         let api = &*self.app.api;
         self.attempts.check(now, from, &caller, api).await
     }

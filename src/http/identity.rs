@@ -1,15 +1,31 @@
 //! Finds out who sends a request: the owner of the token in its headers, or a task by its identity.
 
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 
 use super::error::HttpError;
+use super::params::Params;
 use tumen_model::{Caller, Jwt, Secret};
 use tumen_rpc::{Api, Query, Read};
 
 /// The caller that the headers name. Servers decide whether the token exists.
 pub(super) fn caller(headers: &HeaderMap) -> Caller {
+    named_in(headers, "x-nomad-token")
+}
+
+/// The caller of a request to Consul's API, where the parameter `token` counts before the headers.
+pub(super) fn consul_caller(request: &Parts) -> Caller {
+    let params = Params::parse(request.uri.query().unwrap_or_default());
+    match params.text("token").trim() {
+        "" => named_in(&request.headers, "x-consul-token"),
+        token => with_token(token),
+    }
+}
+
+/// The caller whose token is in `own_header`, or else in `Authorization`.
+fn named_in(headers: &HeaderMap, own_header: &str) -> Caller {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
-    let own = text("x-nomad-token")
+    let own = text(own_header)
         .map(str::trim)
         .filter(|token| !token.is_empty());
     let bearer = || {

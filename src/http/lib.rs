@@ -27,6 +27,7 @@ mod body;
 mod body_budget;
 mod client_address;
 mod connection;
+mod consul;
 mod context;
 mod error;
 mod exchange;
@@ -55,10 +56,11 @@ mod tls;
 mod unread;
 
 pub use audit::{Audit, AuditFilter, AuditSink};
+pub use consul::{ConsulApi, ConsulResponse};
 pub use limits::Limits;
 pub use metrics_push::{MetricsPush, MetricsSink, PushProtocol, push_metrics};
 pub use regions::OtherRegions;
-pub use serve::{serve, serve_regions, serve_tasks};
+pub use serve::{serve, serve_consul, serve_regions, serve_tasks};
 pub use tls::HttpTls;
 
 /// What request handlers have access to.

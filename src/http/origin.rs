@@ -25,6 +25,8 @@ pub(super) struct OriginPolicy {
     /// Whether the listener has a loopback address.
     loopback: bool,
     agent_name: String,
+    /// The zones whose names nobody outside can resolve to an address of their choice.
+    zones: &'static [&'static str],
 }
 
 impl OriginPolicy {
@@ -39,7 +41,13 @@ impl OriginPolicy {
             allowed: info.allowed_origins.iter().chain(cors).cloned().collect(),
             loopback,
             agent_name: info.name.clone(),
+            zones: &[".localhost"],
         }
+    }
+
+    /// Lets programs find the listener as `consul.service.consul`, or by the name of its node.
+    pub(super) fn accept_cluster_names(&mut self) {
+        self.zones = &[".localhost", ".consul"];
     }
 
     /// Returns an error with status 403 for a request that must not be served.
@@ -78,7 +86,8 @@ impl OriginPolicy {
     fn is_known_host(&self, host: &str) -> bool {
         let name = without_port(host);
         let is = |known: &str| known.eq_ignore_ascii_case(name);
-        let local = name.to_ascii_lowercase().ends_with(".localhost");
+        let lower = name.to_ascii_lowercase();
+        let local = self.zones.iter().any(|zone| lower.ends_with(zone));
         let mut allowed = self.allowed.iter();
         name.is_empty()
             || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
@@ -140,6 +149,7 @@ mod tests {
             allowed: vec!["https://ops.example.com".to_string()],
             loopback: true,
             agent_name: "node1".to_string(),
+            zones: &[".localhost"],
         };
         let mut request = Request::builder().method(method).uri(path);
         for header in headers.split(';').filter(|header| !header.is_empty()) {

@@ -15,10 +15,10 @@ use tokio_util::sync::CancellationToken;
 use tumen_env::{Conn, Listener, TaskSet, timeout};
 use tumen_rpc::{ConnLimiter, ConnPermit, TaskSocket};
 
-use super::App;
 use super::connection::{DRAIN_TIMEOUT, reject, serve_connection};
 use super::error::HttpError;
 use super::handle::RequestHandler;
+use super::{App, ConsulApi};
 
 /// The delay after a failed accept, for example when there are no free file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -29,12 +29,29 @@ const REJECTIONS_MAX: usize = 64;
 
 /// Serves requests until `token` is cancelled, then waits for those in progress, up to a timeout.
 pub async fn serve(listener: Box<dyn Listener>, app: App, token: CancellationToken) {
-    let loopback = listener.local_addr().is_ok_and(|at| at.ip().is_loopback());
     let server = Server::new(&token, |connections| {
-        RequestHandler::new(app, connections, loopback)
+        RequestHandler::new(app, connections, is_loopback(&*listener))
     });
     server.accept(&*listener, &token).await;
     server.finish().await;
+}
+
+/// [`serve`] for the port of Consul's API.
+pub async fn serve_consul(
+    listener: Box<dyn Listener>,
+    app: App,
+    api: ConsulApi,
+    token: CancellationToken,
+) {
+    let server = Server::new(&token, |connections| {
+        RequestHandler::for_consul(app, connections, is_loopback(&*listener), api)
+    });
+    server.accept(&*listener, &token).await;
+    server.finish().await;
+}
+
+fn is_loopback(listener: &dyn Listener) -> bool {
+    listener.local_addr().is_ok_and(|at| at.ip().is_loopback())
 }
 
 /// Serves the requests of tasks through their sockets, until `token` is cancelled. All of them need

@@ -16,6 +16,7 @@
 mod balance;
 pub mod catalog;
 mod connector;
+pub mod consul;
 pub mod dns;
 mod forward;
 mod gate;

@@ -116,6 +116,9 @@ pub(crate) fn admit(
     }
     let mut warnings = problems.warnings;
     warnings.extend(HostOwners::new(&view.namespaces()).warnings(&spec));
+    if chooses {
+        warnings.extend(crate::consul_hint::warning(view, &spec));
+    }
     if let Some(known) = &known {
         warnings.extend(disk_data::rename_warnings(&known.spec, &spec));
     }

@@ -24,6 +24,7 @@
 mod access;
 mod acl_status;
 mod admission;
+mod consul_hint;
 mod identity;
 pub mod leader;
 mod leader_contact;

@@ -22,7 +22,7 @@ impl ConfigReader<'_> {
         let bind = |reader: &mut Self, name: &str, port: u16| {
             let ip = match name {
                 "http" if local_http && !bind_all.is_loopback() => Some(Ipv4Addr::LOCALHOST.into()),
-                "http" => reader.http_ips(machine).first().copied(),
+                "http" => reader.ips("addresses.http", machine).first().copied(),
                 _ => reader.ip(&format!("addresses.{name}"), machine),
             };
             let ip = ip.unwrap_or(bind_all);
@@ -41,9 +41,8 @@ impl ConfigReader<'_> {
         (bound, advertised)
     }
 
-    /// The addresses of the HTTP API, first one that other machines can reach.
-    fn http_ips(&mut self, machine: &HostInfo) -> Vec<IpAddr> {
-        let key = "addresses.http";
+    /// The addresses in a key that may have several, first one that other machines can reach.
+    fn ips(&mut self, key: &str, machine: &HostInfo) -> Vec<IpAddr> {
         let text = self.text(key).unwrap_or_default();
         let mut ips = Vec::new();
         for address in names::split(&text).iter().filter(|a| !a.is_empty()) {
@@ -60,10 +59,36 @@ impl ConfigReader<'_> {
     pub(super) fn more_http(&mut self, first: SocketAddr, machine: &HostInfo) -> Vec<SocketAddr> {
         // An error was reported with the first address.
         let errors = self.errors.len();
-        let ips = self.http_ips(machine);
+        let ips = self.ips("addresses.http", machine);
         self.errors.truncate(errors);
         let more = ips.into_iter().filter(|ip| *ip != first.ip());
         more.map(|ip| SocketAddr::new(ip, first.port())).collect()
+    }
+
+    /// The addresses of Consul's API. By default, who reaches the HTTP API reaches it, and so do the
+    /// programs of this machine at 127.0.0.1.
+    pub(super) fn consul(&mut self, http: SocketAddr, machine: &HostInfo) -> Vec<SocketAddr> {
+        let port = match self.int("ports.consul", -1) {
+            -1 if self.is_set("addresses.consul") && !self.is_set("ports.consul") => {
+                self.reject("addresses.consul", ": it needs ports.consul");
+                return Vec::new();
+            }
+            -1 => return Vec::new(),
+            port => u16::try_from(port).ok().filter(|port| *port > 0),
+        };
+        let Some(port) = port else {
+            self.reject_value("ports.consul", "a port, or -1 for none");
+            return Vec::new();
+        };
+        let mut ips = self.ips("addresses.consul", machine);
+        if ips.is_empty() {
+            ips.push(http.ip());
+            ips.extend(self.more_http(http, machine).iter().map(SocketAddr::ip));
+            if !ips.iter().any(|ip| ip.is_loopback() || ip.is_unspecified()) {
+                ips.push(Ipv4Addr::LOCALHOST.into());
+            }
+        }
+        ips.into_iter().map(|ip| (ip, port).into()).collect()
     }
 
     /// The address of the name server. By default, only this machine reaches it.
@@ -165,6 +190,34 @@ mod tests {
         assert_eq!(dns("}\nports { dns = -1 }"), None);
         let error = config("}\nports { dns = -2 }").unwrap_err();
         assert!(error.contains("a port, or -1 for none"), "{error}");
+    }
+
+    /// Threat: consul-port
+    #[test]
+    fn consuls_api_is_off_or_where_the_http_api_is() {
+        let consul = |text: &str| {
+            let addrs = config(&format!("}}\n{text}")).map(|config| config.consul)?;
+            Ok::<_, String>(Vec::from_iter(addrs.iter().map(SocketAddr::to_string)).join(" "))
+        };
+        assert_eq!(consul("").unwrap(), "");
+        for (text, expected) in [
+            ("", "0.0.0.0:8500"),
+            ("bind_addr = \"127.0.0.5\"", "127.0.0.5:8500"),
+            ("bind_addr = \"10.0.0.1\"", "10.0.0.1:8500 127.0.0.1:8500"),
+            ("addresses { http = \"127.0.0.1\" }", "127.0.0.1:8500"),
+            ("addresses { consul = \"10.0.0.1\" }", "10.0.0.1:8500"),
+            ("secure = true", "127.0.0.1:8500"),
+        ] {
+            let found = consul(&format!("ports {{ consul = 8500 }}\n{text}"));
+            assert_eq!(found.as_deref(), Ok(expected), "{text}");
+        }
+        for (text, cause) in [
+            ("ports { consul = 70000 }", "a port, or -1 for none"),
+            ("addresses { consul = \"::1\" }", "it needs ports.consul"),
+        ] {
+            let error = consul(text).unwrap_err();
+            assert!(error.contains(cause), "{error}");
+        }
     }
 
     #[test]

@@ -107,6 +107,8 @@ pub struct Config {
     pub dns: Option<SocketAddr>,
     /// The name servers that it asks for the names of other domains.
     pub recursors: Vec<SocketAddr>,
+    /// The addresses on which Consul's API is served, first one that other machines can reach.
+    pub consul: Vec<SocketAddr>,
     pub join: JoinConfig,
     /// Encrypts the gossip, and authenticates connections to the rpc port.
     pub encrypt: Option<Key>,

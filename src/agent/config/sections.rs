@@ -143,6 +143,7 @@ impl ConfigReader<'_> {
                 serf_required: server_on || self.is_set("ports.serf"),
             },
             dns: self.dns(bind.rpc.ip(), machine),
+            consul: self.consul(bind.http, machine),
             join,
             recursors: self.recursors(),
             encrypt: self.encrypt(),

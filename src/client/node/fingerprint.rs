@@ -62,6 +62,8 @@ pub struct NodeConfig {
     pub entry_points: Vec<EntryPoint>,
     /// How its agent appears in the catalog.
     pub advertising: Advertising,
+    /// Those that describe Consul's API, if the agent serves it.
+    pub consul_attributes: BTreeMap<String, String>,
     pub eligible: bool,
     pub version: String,
     pub revision: String,
@@ -247,7 +249,10 @@ fn host_attributes(config: &NodeConfig, facts: &HostFacts) -> BTreeMap<String, S
     let numa = numa.map(|(id, of_node)| (format!("{prefix}{id}{suffix}"), cores::text(of_node)));
     let ingress = config.entry_points.iter().map(EntryPoint::attribute);
     let service = config.advertising.attributes();
-    known.chain(numa).chain(ingress).chain(service).collect()
+    let served = ingress
+        .chain(service)
+        .chain(config.consul_attributes.clone());
+    known.chain(numa).chain(served).collect()
 }
 
 /// The GPUs by model.
@@ -371,6 +376,7 @@ mod tests {
             revision: String::new(),
             entry_points: Vec::new(),
             advertising: Default::default(),
+            consul_attributes: BTreeMap::new(),
         }
     }
 

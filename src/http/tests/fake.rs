@@ -1024,6 +1024,16 @@ impl Server {
     }
 
     pub async fn start_in(env: Env, state: State, limits: Limits) -> Self {
+        Self::serving(env, state, limits, None).await
+    }
+
+    /// With `consul`, the port is that of Consul's API.
+    pub async fn serving(
+        env: Env,
+        state: State,
+        limits: Limits,
+        consul: Option<crate::ConsulApi>,
+    ) -> Self {
         let listener = env
             .net
             .listen("127.0.0.1:0".parse().unwrap())
@@ -1055,11 +1065,13 @@ impl Server {
             audit: None,
         };
         let token = CancellationToken::new();
-        let task = env::spawn(
-            "http",
-            token.clone(),
-            crate::serve(listener, app, token.clone()),
-        );
+        let stop = token.clone();
+        let task = env::spawn("http", token.clone(), async move {
+            match consul {
+                Some(api) => crate::serve_consul(listener, app, api, stop).await,
+                None => crate::serve(listener, app, stop).await,
+            }
+        });
         Self {
             fake,
             env,

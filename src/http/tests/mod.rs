@@ -2,6 +2,7 @@
 
 mod api;
 mod connections;
+mod consul;
 mod fake;
 mod limits;
 mod pages;

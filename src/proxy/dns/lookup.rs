@@ -118,6 +118,13 @@ impl Lookup<'_> {
                 filter,
                 namespace,
             } => {
+                // Programs send their tokens there, so no job can take the name.
+                if let Some(api) = self.server.consul
+                    && namespace.is_none()
+                    && name.eq_ignore_ascii_case("consul")
+                {
+                    return Ok(vec![(Host::Ip(api.ip()), api.port())]);
+                }
                 return self
                     .working(&self.instances(&name, namespace).await?, &filter)
                     .await;

@@ -50,6 +50,8 @@ pub struct NameServer {
     /// Who is asked for the names of other domains. Empty: at [`PORT`] the name servers of the machine,
     /// and at other ports nobody.
     pub recursors: Arc<[SocketAddr]>,
+    /// Where this agent serves Consul's API, which is then the service `consul`.
+    pub consul: Option<SocketAddr>,
 }
 
 impl NameServer {

@@ -83,6 +83,7 @@ impl World {
             own: Arc::default(),
             address: [10, 0, 0, 7].into(),
             recursors: recursors.into(),
+            consul: Some(addr("10.0.0.7:8500")),
         };
         let set = tasks.clone();
         TaskSet::new(CancellationToken::new()).spawn("server", async move {

@@ -11,7 +11,7 @@ use crate::harness::http::{Request, Response, encoded, get_json};
 use crate::harness::{Agent, Process, eventually};
 
 /// Its task is a web server of Python.
-const SITE: &str = include_str!("../../clients/site.nomad.hcl");
+pub(super) const SITE: &str = include_str!("../../clients/site.nomad.hcl");
 
 /// Starts a program in the directory of an agent.
 fn beside(agent: &Agent, name: &str, command: &mut Command) -> Process {
@@ -108,7 +108,7 @@ fn traefik_keeps_the_route_of_a_job_without_allocations() {
 }
 
 /// A Prometheus with one entry of `scrape_configs`.
-struct Prometheus {
+pub(super) struct Prometheus {
     _process: Process,
     port: u16,
 }
@@ -131,7 +131,7 @@ impl Prometheus {
     }
 
     /// Waits until a query has a result, and returns its first sample.
-    fn sample(&self, query: &str) -> Value {
+    pub(super) fn sample(&self, query: &str) -> Value {
         let url = format!(
             "http://127.0.0.1:{}/api/v1/query?query={}",
             self.port,
@@ -142,7 +142,7 @@ impl Prometheus {
         })
     }
 
-    fn await_targets(&self, count: usize) -> Vec<Value> {
+    pub(super) fn await_targets(&self, count: usize) -> Vec<Value> {
         let what = format!("Prometheus has {count} targets");
         eventually(&what, || {
             let response = get_json(&format!("http://127.0.0.1:{}/api/v1/targets", self.port))?;
@@ -170,36 +170,41 @@ fn prometheus_scrapes_the_agent() {
     assert_eq!(memory["metric"]["exported_job"], "site");
 }
 
-/// Prometheus' code for `nomad_sd_configs` runs in a program of its own: see `prometheus/main.go`.
-#[test]
-fn prometheus_discovers_services() {
-    require!(Prometheus, Python, Go);
-    let mut go = client("prometheus", "go");
-    let agent = Agent::with_acl("");
-    let built = go
+/// Runs Prometheus' code for `nomad_sd_configs` or `consul_sd_configs` in a program of its own (see
+/// `prometheus/main.go`), and a Prometheus that scrapes the services with Traefik's tag.
+pub(super) fn discover(agent: &Agent, kind: &str, config: &Value) -> (Prometheus, Process) {
+    let built = client("prometheus", "go")
         .args(["build", "-buildvcs=false", "-o"])
         .arg(agent.path("discovery"))
         .output()
         .unwrap();
     assert!(built.status.success(), "{built:?}");
+    let mut discovery = Command::new(agent.path("discovery"));
+    discovery.args([kind, &config.to_string(), "targets.json"]);
+    let discovery = beside(agent, "discovery", &mut discovery);
+    let tags = format!("__meta_{kind}_tags");
+    let scrape = json!({
+        "job_name": "services",
+        "file_sd_configs": [{"files": ["targets.json"]}],
+        "relabel_configs": [
+            {"source_labels": [tags], "regex": ".*,traefik.enable=true,.*", "action": "keep"},
+        ],
+    });
+    (Prometheus::start(agent, &scrape), discovery)
+}
+
+#[test]
+fn prometheus_discovers_services() {
+    require!(Prometheus, Python, Go);
+    let agent = Agent::with_acl("");
     let config = json!({
         "server": agent.address,
         "authorization": {"credentials": agent.token()},
         "refresh_interval": "200ms",
     });
-    let mut discovery = Command::new(agent.path("discovery"));
-    discovery.args([&config.to_string(), "targets.json"]);
-    let _discovery = beside(&agent, "discovery", &mut discovery);
-    let scrape = json!({
-        "job_name": "services",
-        "file_sd_configs": [{"files": ["targets.json"]}],
-        "relabel_configs": [
-            {"source_labels": ["__meta_nomad_tags"], "regex": ".*,traefik.enable=true,.*", "action": "keep"},
-        ],
-    });
     agent.submit(SITE);
     let alloc = agent.alloc("site", "running");
-    let prometheus = Prometheus::start(&agent, &scrape);
+    let (prometheus, _discovery) = discover(&agent, "nomad", &config);
 
     let labels = &prometheus.await_targets(1)[0]["discoveredLabels"];
     assert_eq!(labels["__meta_nomad_service"], "site");

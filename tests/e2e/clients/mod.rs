@@ -2,6 +2,7 @@
 //! that were recorded from Nomad's own commands.
 
 mod captures;
+mod consul;
 mod discovery;
 mod libraries;
 

@@ -158,6 +158,12 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
         ),
     ),
     (
+        "ports.consul",
+        Supported(
+            "The port on which the catalog and health of [Consul's API](../guides/consul-api.md) are served, usually 8500. Default `-1`: none. Nomad does not have it.",
+        ),
+    ),
+    (
         "addresses.http",
         Supported(
             "The address on which the HTTP API listens, or several with spaces between them. Default `bind_addr`.",
@@ -175,6 +181,12 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
         "addresses.dns",
         Supported(
             "The address on which the name server listens. Default `127.0.0.1`. Nomad does not have it.",
+        ),
+    ),
+    (
+        "addresses.consul",
+        Supported(
+            "The address on which Consul's API is served, or several with spaces between them. Default: those of the HTTP API, and `127.0.0.1`. Nomad does not have it.",
         ),
     ),
     (

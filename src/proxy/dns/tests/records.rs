@@ -142,3 +142,12 @@ async fn a_newer_version_of_edns_is_refused() {
     assert!(response.answers.is_empty());
     world.tasks.shutdown().await;
 }
+
+/// Threat: consul-name
+#[tokio::test(start_paused = true)]
+async fn the_service_consul_is_the_agent_that_serves_its_api() {
+    let world = World::start(vec![service("consul", "10.0.0.9")]);
+    let found = world.addresses("consul.service.consul.").await;
+    assert_eq!(found, ["10.0.0.7"]);
+    world.tasks.shutdown().await;
+}
