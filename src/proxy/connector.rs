@@ -15,6 +15,7 @@ use super::routes::{Protocol, Target};
 use tumen_env::net::watch::Watch;
 use tumen_env::tls::{self, ClientConfig};
 use tumen_env::{Conn, Env, timeout};
+use tumen_model::job::connect::MeshService;
 
 /// How long one attempt to connect may take.
 const CONNECT_MAX: Duration = Duration::from_millis(1500);
@@ -55,6 +56,7 @@ pub(super) struct Way {
     protocol: Protocol,
     transport: u128,
     allows_http2: bool,
+    mesh: Option<Arc<MeshService>>,
 }
 
 impl<'a> Dial<'a> {
@@ -72,6 +74,7 @@ impl<'a> Dial<'a> {
             protocol: self.protocol,
             transport: self.transport.id,
             allows_http2: self.allows_http2(),
+            mesh: self.target.mesh.clone(),
         }
     }
 
@@ -100,6 +103,11 @@ pub(super) struct Opened {
 
 /// A way to reach instances.
 pub(super) trait Connector: Send + Sync {
+    /// An error if an instance may get no request, not even on a connection that is open.
+    fn check(&self, _: &Target) -> Result<(), ConnectError> {
+        Ok(())
+    }
+
     /// A connection that follows `watch`.
     fn connect<'a>(
         &'a self,
@@ -116,6 +124,25 @@ pub(super) struct Direct {
 }
 
 impl Direct {
+    /// Makes a connection to an instance ready for requests.
+    pub(super) async fn start(&self, dial: &Dial<'_>, conn: Conn) -> Result<Opened, ConnectError> {
+        let Some(config) = self.tls_for(dial) else {
+            return Ok(dial.opened(conn));
+        };
+        let host = without_port(&dial.target.address).trim_matches(['[', ']']);
+        let name = dial.transport.server_name.clone();
+        let name = name.map_or_else(|| ServerName::try_from(host.to_string()), Ok);
+        let name = name.map_err(|error| ConnectError::Failed(error.to_string()))?;
+        let handshake = tls::connect(conn, name, Arc::new(config));
+        let secured = timeout(&*self.env.clock, HANDSHAKE_MAX, handshake).await;
+        let secured = secured.map_err(|_| ConnectError::TimedOut)?;
+        let secured = secured.map_err(|error| ConnectError::Failed(tls::explain(&error)))?;
+        Ok(Opened {
+            is_http2: secured.protocol.as_deref() == Some(b"h2"),
+            conn: secured.conn,
+        })
+    }
+
     /// `None`: without TLS.
     fn tls_for(&self, dial: &Dial<'_>) -> Option<ClientConfig> {
         let mut config = match dial.protocol {
@@ -144,21 +171,7 @@ impl Connector for Direct {
     ) -> BoxFuture<'a, Result<Opened, ConnectError>> {
         async move {
             let conn = connect_watched(&self.env, dial, watch).await?;
-            let Some(config) = self.tls_for(dial) else {
-                return Ok(dial.opened(conn));
-            };
-            let host = without_port(&dial.target.address).trim_matches(['[', ']']);
-            let name = dial.transport.server_name.clone();
-            let name = name.map_or_else(|| ServerName::try_from(host.to_string()), Ok);
-            let name = name.map_err(|error| ConnectError::Failed(error.to_string()))?;
-            let handshake = tls::connect(conn, name, Arc::new(config));
-            let secured = timeout(&*self.env.clock, HANDSHAKE_MAX, handshake).await;
-            let secured = secured.map_err(|_| ConnectError::TimedOut)?;
-            let secured = secured.map_err(|error| ConnectError::Failed(tls::explain(&error)))?;
-            Ok(Opened {
-                is_http2: secured.protocol.as_deref() == Some(b"h2"),
-                conn: secured.conn,
-            })
+            self.start(dial, conn).await
         }
         .boxed()
     }

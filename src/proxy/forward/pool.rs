@@ -132,6 +132,7 @@ impl Pool {
         request: &Outgoing,
         dial: &Dial<'_>,
     ) -> Result<Response<Body>, Failure> {
+        self.connector.check(dial.target)?;
         let idle = self.idle(dial);
         let mut unused_max = dial.transport.idle_timeout;
         if !request.is_repeatable() {

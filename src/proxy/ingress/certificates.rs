@@ -105,7 +105,7 @@ impl Certificates {
             }
         }
         let routes = self.routes.borrow().clone();
-        let host = host.filter(|host| routes.secure_hosts().contains(host.as_str()));
+        let host = host.filter(|host| routes.is_secure_host(host));
         self.unsigned(host.unwrap_or_else(|| DEFAULT.to_string()))
     }
 

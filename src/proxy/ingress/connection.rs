@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 
 use super::{Ingress, challenge};
-use crate::connector::connect;
 use crate::http_server::Client;
 use crate::routes::tcp::{TcpRoute, TlsMode};
 use crate::routes::{Backend, Entry};
@@ -157,7 +156,7 @@ impl Ingress {
             .balancer
             .order(&backend.targets, None, self.env.clock.now())
         {
-            let error = match connect(&self.env, &target.address).await {
+            let error = match self.mesh.connect(target).await {
                 Ok(conn) => return Some(conn),
                 Err(error) => error,
             };

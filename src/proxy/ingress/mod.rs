@@ -28,6 +28,7 @@ use super::forward::Forwarder;
 pub use super::gate::ConnLimits;
 use super::gate::Gate;
 use super::routes::{Definitions, Entry, Routes};
+use super::sidecar::ingress::{Mesh, MeshOrDirect};
 use tumen_env::tls::{ClientConfig, ServerConfig};
 use tumen_env::{Env, Listener, TaskSet};
 use tumen_model::traffic::EntryPoint;
@@ -51,6 +52,7 @@ struct Ingress {
     forwarder: Forwarder,
     /// For TCP routes.
     balancer: Balancer,
+    mesh: Arc<Mesh>,
     steps: Steps,
     certificates: Arc<Certificates>,
     tls_for_http: Arc<ServerConfig>,
@@ -79,14 +81,16 @@ pub async fn run(env: Env, api: Arc<dyn Api>, settings: Settings, tasks: TaskSet
     let https = entries().find(|entry| entry.name == EntryPoint::HTTPS);
     let routes = watch::Sender::default();
     let certificates = Arc::new(Certificates::new(&env, routes.subscribe()));
-    let connector = Direct {
+    let mesh = Mesh::start(&env, &api, routes.subscribe(), &tasks);
+    let direct = Direct {
         env: env.clone(),
         tls: settings.backend_tls.map(Arc::new),
     };
     let name = env.host.facts(Path::new("/")).await.hostname;
     let ingress = Arc::new(Ingress {
         name: name.try_into().unwrap_or(HeaderValue::from_static("")),
-        forwarder: Forwarder::new(&env, connector, &tasks),
+        forwarder: Forwarder::new(&env, MeshOrDirect(mesh.clone(), direct), &tasks),
+        mesh,
         balancer: Balancer::default(),
         steps: Steps::new(&env),
         tls_for_http: certificates.config(&[b"h2", b"http/1.1"]),

@@ -9,10 +9,12 @@ use sha2::{Digest, Sha256};
 use url::Url;
 
 use super::cookie::Cookie;
+use super::mesh::{Unreachable, proxy_for};
 use super::options::{OptionError, Options};
 use super::transport::{Transport, TransportError};
 use crate::balance::Targets;
 use crate::instances::works;
+use tumen_model::job::connect::MeshService;
 use tumen_model::text::address::join_host_port;
 use tumen_model::{Namespace, ServiceRegistration};
 
@@ -44,6 +46,8 @@ pub struct Target {
     pub id: String,
     /// Its share of the requests.
     pub weight: u32,
+    /// The service of the mesh whose sidecar proxy is at `address`.
+    pub mesh: Option<Arc<MeshService>>,
 }
 
 impl Target {
@@ -52,6 +56,7 @@ impl Target {
             address,
             id,
             weight: 1,
+            mesh: None,
         }
     }
 }
@@ -105,15 +110,31 @@ impl Backend {
         transports: &Transports,
     ) -> Result<Self, BackendError> {
         let (namespace, service) = (&instances[0].namespace, &instances[0].name);
-        options.take_bool("connect")?;
+        let connect = options.take_bool("connect")?;
         let server = Server::parse(&mut options)?;
         let working = instances.iter().filter(|instance| works(instance));
         let mut notes = without_effect(&mut options);
+        let mut targets = Vec::new();
+        for instance in working {
+            match server.target(instance, connect) {
+                Ok(target) => targets.push(target),
+                Err(reason) if notes.contains(&reason.to_string()) => {}
+                Err(reason) => notes.push(reason.to_string()),
+            }
+        }
+        // For Traefik, that is the TLS between proxies.
+        let is_mesh_tls = connect == Some(true)
+            && server.protocol == Protocol::Https
+            && targets.iter().any(|target| target.mesh.is_some());
         let backend = Self {
             namespace: namespace.clone(),
             service: service.clone(),
-            targets: working.map(|instance| server.target(instance)).collect(),
-            protocol: server.protocol,
+            targets: targets.into_iter().collect(),
+            protocol: if is_mesh_tls {
+                Protocol::Http1
+            } else {
+                server.protocol
+            },
             passes_host: options.take_bool("loadbalancer.passhostheader")? != Some(false),
             cookie: cookie(&mut options, service, &mut notes)?,
             transport: transport(&mut options, transports)?,
@@ -167,13 +188,24 @@ impl Server {
         })
     }
 
-    fn target(&self, instance: &ServiceRegistration) -> Target {
+    fn target(
+        &self,
+        instance: &ServiceRegistration,
+        connect: Option<bool>,
+    ) -> Result<Target, Unreachable> {
+        let port = self.port.unwrap_or(instance.port);
+        let proxy = match self.host {
+            Some(_) => None,
+            None => proxy_for(instance, port, connect)?,
+        };
+        let (proxy, mesh) = proxy.unzip();
         let host = self.host.as_ref().unwrap_or(&instance.address);
-        let address = join_host_port(host, self.port.unwrap_or(instance.port));
-        Target {
+        Ok(Target {
+            address: proxy.unwrap_or_else(|| join_host_port(host, port)),
+            id: short_hash(&instance.id),
             weight: self.weight,
-            ..Target::new(address, short_hash(&instance.id))
-        }
+            mesh,
+        })
     }
 }
 

@@ -16,6 +16,7 @@ mod find;
 mod http;
 mod index;
 mod labels;
+mod mesh;
 pub mod middleware;
 mod options;
 mod password;

@@ -264,7 +264,8 @@ impl Variant {
             None if services.len() > 1 => return Err(RouterError::SeveralServices),
             None => services.values().next().cloned().unwrap_or_default(),
         };
-        if let Some(connect) = self.labels.connect {
+        // Sidecar proxies pass no datagrams on.
+        if let Some(connect) = (kind == Kind::Udp).then_some(false).or(self.labels.connect) {
             options.set("connect".to_string(), connect.to_string());
         }
         Ok(Some(options))

@@ -9,6 +9,7 @@
 //! The agent keeps the [settings] up to date. Without an agent, the last ones stay in effect.
 
 mod http;
+pub(crate) mod ingress;
 mod settings;
 #[cfg(test)]
 mod tests;

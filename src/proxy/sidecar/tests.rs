@@ -1,3 +1,5 @@
+mod ingress;
+
 use std::fs;
 
 use jiff::Timestamp;

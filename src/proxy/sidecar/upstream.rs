@@ -42,17 +42,10 @@ impl Upstream {
         let start = env.clock.now();
         let connecting = async {
             let conn = conn.await.map_err(|error| error.to_string())?;
-            // No name is sent for an address, and the certificate is checked below.
-            let name = ServerName::IpAddress(service.virtual_ip().into());
-            let secured = tls::connect(conn, name, settings.current().client.clone()).await;
-            secured.map_err(|error| tls::explain(&error))
+            handshake(conn, service, settings.current().client.clone()).await
         };
         let secured = timeout(&*env.clock, CONNECT_MAX, connecting).await;
         let secured = secured.map_err(|_| "it took too long")??;
-        let found = service_of(&secured).ok_or("its certificate names no service")?;
-        if found != *service {
-            return Err(format!("it is an instance of {found}"));
-        }
         env.metrics.since(
             traffic::CONNECT_MS,
             &traffic::labels(Direction::Out, service),
@@ -62,9 +55,26 @@ impl Upstream {
             &env.metrics,
             Direction::Out,
             service,
-            secured.conn,
+            secured,
         ))
     }
+}
+
+/// Starts TLS with a proxy, which must be one of `service`.
+pub(super) async fn handshake(
+    conn: Conn,
+    service: &MeshService,
+    config: Arc<tls::ClientConfig>,
+) -> Result<Conn, String> {
+    // No name is sent for an address, and the certificate is checked below.
+    let name = ServerName::IpAddress(service.virtual_ip().into());
+    let secured = tls::connect(conn, name, config).await;
+    let secured = secured.map_err(|error| tls::explain(&error))?;
+    let found = service_of(&secured).ok_or("its certificate names no service")?;
+    if found != *service {
+        return Err(format!("it is an instance of {found}"));
+    }
+    Ok(secured.conn)
 }
 
 impl Connector for Upstream {

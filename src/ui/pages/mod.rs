@@ -6,6 +6,7 @@ mod children;
 mod deployment;
 mod drain;
 mod eval;
+mod failed_orders;
 mod files;
 mod job;
 mod job_actions;

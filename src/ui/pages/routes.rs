@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 
+use super::failed_orders::failed_orders;
 use super::format::or_dash;
 use super::service::service_link;
 use super::{Column, Source, Table, number, text};
@@ -109,6 +110,7 @@ pub(super) async fn routes(
         let service = service_link(problem.namespace.as_str(), &problem.service);
         problems.row("", "bad", vec![service, html! { (problem.reason) }]);
     }
+    let failed = failed_orders(source, &routes).await;
     html! {
         h2 { "Routes for requests from outside" }
         @if nodes.is_some_and(|nodes| nodes.is_empty()) {
@@ -116,6 +118,7 @@ pub(super) async fn routes(
         }
         (note) (table.render())
         @if !routes.problems.is_empty() { (problems.render()) }
+        (failed)
     }
 }
 

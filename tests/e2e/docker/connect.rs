@@ -259,6 +259,67 @@ fn a_gateway_routes_by_host_on_a_node_without_docker() {
     agent.end("hosts");
 }
 
+/// Its service publishes no port. The TCP router is in the tags of its proxy.
+const BEHIND_INGRESS: &str = r#"
+job "inner" {
+  group "web" {
+    network {
+      mode = "bridge"
+    }
+    service {
+      name = "web"
+      port = "8080"
+      tags = ["traefik.http.routers.web.rule=PathPrefix(`/`)"]
+      connect {
+        sidecar_service {
+          tags = [
+            "traefik.tcp.routers.raw.rule=HostSNI(`*`)",
+            "traefik.tcp.routers.raw.entrypoints=raw",
+          ]
+        }
+      }
+    }
+    task "web" {
+      driver = "raw_exec"
+      config {
+        command = "busybox"
+        args    = ["httpd", "-f", "-p", "127.0.0.1:8080", "-h", "/etc"]
+      }
+    }
+  }
+}
+"#;
+
+#[test]
+fn the_ingress_reaches_a_service_through_its_proxy_while_intentions_admit_it() {
+    require!(Namespaces, Nftables, Busybox, Curl);
+    own_machine();
+    let ingress = "ingress {\n http = 9001\n tcp {\n raw = 9002\n }\n}";
+    let agent = Agent::with_acl(&format!("client {{\n{WITHOUT_DOCKER}\n{ingress}\n}}"));
+    agent.submit(BEHIND_INGRESS);
+    let expect = |statuses: [&str; 2]| {
+        for (address, status) in ["127.0.0.1:9001", "127.0.0.1:9002"]
+            .into_iter()
+            .zip(statuses)
+        {
+            let request = format!("{} -o /dev/null -w '%{{http_code}}' || true", get(address));
+            eventually(address, || sh(&request).filter(|found| found == status));
+        }
+    };
+    let admit = |source: &str| {
+        let rule = format!("intentions \"web\" {{ sources = [\"{source}\"] }}");
+        let file = agent.path("intentions.hcl");
+        std::fs::write(&file, format!("namespace \"default\" {{\n{rule}\n}}")).unwrap();
+        agent.ok(&["acl", "policy", "apply", "web", file.to_str().unwrap()]);
+    };
+    expect(["200", "200"]);
+    admit("*");
+    expect(["502", "000"]);
+    admit("_tumen/ingress");
+    expect(["200", "200"]);
+    agent.end("inner");
+}
+
 /// Its first and its last task fail unless the proxy listens for them.
 const PHASES: &str = r#"
 job "phases" {

@@ -19,11 +19,13 @@ pub(super) fn of(
 ) -> Option<Box<Sidecar>> {
     let group = alloc.task_group()?;
     let proxies = group.tasks.iter().filter(|task| is_sidecar_proxy(task));
-    let mut proxies = proxies.filter_map(|task| Some((&task.name, proxy_config(task)?.service)));
-    let (task, name) = proxies.find(|(task, name)| match &one.service.task {
+    let mut proxies = proxies.filter_map(|task| Some((&task.name, proxy_config(task)?)));
+    let (task, config) = proxies.find(|(task, config)| match &one.service.task {
         Some(owner) => owner == *task,
-        None => one.service.name == *name,
+        None => one.service.name == config.service,
     })?;
+    let name = config.service;
+    let local_port = config.local_service.rsplit(':').next()?.parse();
     let find = |task: Option<&String>, name: &str| {
         let mut all = services.iter();
         all.find(|one| one.service.task.as_ref() == task && one.service.name == name)
@@ -48,7 +50,10 @@ pub(super) fn of(
         service: name,
         address: proxy.address,
         port: proxy.port,
-        service_ports: service_ports.chain(label.parse()).collect(),
+        service_ports: service_ports
+            .chain(label.parse())
+            .chain(local_port)
+            .collect(),
         published_ports,
         has_node_address,
     }))

@@ -148,7 +148,7 @@ impl Acme {
         let routes = routes.borrow_and_update().clone();
         let reported = std::mem::take(unfit);
         let mut hosts = Vec::new();
-        for host in routes.certified_hosts() {
+        for host in routes.hosts_to_certify(self.config.needs_resolver) {
             let Err(reason) = self.config.check(host) else {
                 hosts.push(host.to_string());
                 continue;

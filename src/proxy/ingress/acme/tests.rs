@@ -152,6 +152,24 @@ async fn all_names_of_a_router_are_ordered_but_private_ones() {
     assert_eq!(world.ca.ordered()[3..], names);
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_operator_can_require_a_resolver() {
+    let world = World::new().await;
+    world.route(&[
+        "a.rule=Host(`a.org`)",
+        "a.tls=true",
+        "b.rule=Host(`b.org`)",
+        "b.tls.certresolver=le",
+    ]);
+    let strict = AcmeConfig {
+        needs_resolver: true,
+        ..config(&world.ca)
+    };
+    let ingress = world.start_with(strict).await;
+    let issuers = ["a.org", "b.org", "c.org"].map(|host| ingress.issuer(host));
+    assert_eq!(issuers, ["CN=a.org", "CN=10.0.0.5", "CN=localhost"]);
+}
+
 #[test]
 fn public_authorities_are_known_by_their_hosts() {
     for (directory, is_public) in [

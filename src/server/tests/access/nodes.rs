@@ -112,10 +112,8 @@ async fn only_nodes_with_an_ingress_get_its_certificate_of_the_mesh() {
     };
     let identity = tumen_env::tls::Identity::from_pem(&signed.certificate, &key).unwrap();
     let certificate = tumen_env::tls::Certificate::read(identity.certificate()).unwrap();
-    assert_eq!(
-        certificate.names,
-        ["spiffe://global.nomad/ns/_tumen/svc/ingress"]
-    );
+    let service = MeshService::from_spiffe_id(&certificate.names[0]);
+    assert_eq!(service, Some(MeshService::ingress()));
     assert_eq!(ask(as_node(&plain)).await, Ok(Body::ProxyCertificate(None)));
     let mut guessed = ingress.clone();
     guessed.secret = uuid(99);
