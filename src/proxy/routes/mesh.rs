@@ -118,6 +118,7 @@ mod tests {
     fn connections_pass_the_proxy_and_datagrams_do_not() {
         let tags = [
             "tcp.routers.a.rule=HostSNI(`*`)",
+            "tcp.routers.a.entrypoints=db",
             "udp.routers.b.entrypoints=dns",
         ];
         let routes = routes(8080, &[], &tags);
