@@ -1,180 +1,189 @@
-//! Measures requests from outside beside nginx and Caddy, which lead to the same server, and answers of
-//! the name server. Needs `nginx`, `caddy` and `wrk`.
+//! Measures requests from outside beside nginx, Traefik and Caddy, which lead to the same server, and
+//! answers of the name server. Needs `nginx`, `traefik`, `caddy` and `wrk`.
 
-use std::fs;
-use std::net::{SocketAddr, UdpSocket};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
 use crate::agent::{Agent, own_host};
-use crate::report::{Report, Unit, percentile};
+use crate::proxies::{self, HTTP, HTTPS};
+use crate::report::{Report, Unit, median, percentile};
 use crate::{Options, Result, http};
 
 const CONNECTIONS: &str = "50";
-const PORT: u16 = 24_080;
+/// How often each proxy is measured. They take turns, so that a busy moment does not hit only one.
+const ROUNDS: usize = 3;
+/// The numbers of routes of the ingress.
+const FEW: usize = 10;
+const MANY: usize = 5000;
+const ROUTES_PER_SERVICE: usize = 50;
+/// The share of their requests a second that the ingress should reach.
+const TARGETS: [(&str, f64); 3] = [("nginx", 0.85), ("traefik", 2.0), ("caddy", 1.0)];
 const DNS: u16 = 24_053;
 /// How many names are looked up, one after the other.
 const LOOK_UPS: usize = 50_000;
 
-/// A process that ends with the measurement.
-struct Killed(Child);
-
-impl Killed {
-    /// With that of its workers.
-    fn resident_mb(&self) -> Result<f64> {
-        let pid = self.0.id().to_string();
-        let listed = Command::new("ps")
-            .args(["-o", "rss=", "--pid", &pid, "--ppid", &pid])
-            .output()?;
-        let mut total = 0.0;
-        for kb in String::from_utf8(listed.stdout)?.split_whitespace() {
-            total += kb.parse::<f64>()? / 1e3;
-        }
-        Ok(total)
-    }
-}
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        // nginx ends its workers, and Caddy itself.
-        let pid = self.0.id().to_string();
-        Command::new("kill").args(["-TERM", &pid]).status().ok();
-        self.0.wait().ok();
-    }
-}
-
-fn start(program: &str, args: &[&str]) -> Result<Killed> {
-    let mut command = Command::new(program);
-    let silent = command
-        .args(args)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null());
-    Ok(Killed(silent.stderr(Stdio::null()).spawn()?))
-}
-
 pub(crate) fn measure(options: &Options, report: &mut Report) -> Result<()> {
-    let missing = ["nginx", "caddy", "wrk"].into_iter().find(|program| {
-        let found = Command::new("sh")
-            .args(["-c", &format!("command -v {program}")])
-            .output();
-        !found.is_ok_and(|found| found.status.success())
-    });
+    let missing = ["nginx", "traefik", "caddy", "wrk"]
+        .into_iter()
+        .find(|program| {
+            let found = Command::new("sh")
+                .args(["-c", &format!("command -v {program}")])
+                .output();
+            !found.is_ok_and(|found| found.status.success())
+        });
     if let Some(program) = missing {
         report.skip("requests from outside", &format!("there is no {program}"));
         return Ok(());
     }
     let dir = tempfile::tempdir()?;
-    let hosts: [_; 3] = std::array::from_fn(|_| own_host());
-    let [server, nginx, caddy] = hosts.map(|host| SocketAddr::from((host, PORT)));
-    let served = format!("location / {{ return 200 \"{}\"; }}", "x".repeat(1000));
-    let proxied = "location / { proxy_pass http://up; proxy_http_version 1.1; \
-                   proxy_set_header Connection \"\"; }";
-    let upstream = format!("upstream up {{ server {server}; keepalive 64; }}");
-    let _server = start_nginx(dir.path(), "server", "", server, &served)?;
-    let nginx_process = start_nginx(dir.path(), "proxy", &upstream, nginx, proxied)?;
-    let file = dir.path().join("Caddyfile");
-    let text = format!(
-        "{{\n admin off\n auto_https off\n}}\nhttp://:{PORT} {{\n bind {}\n reverse_proxy {server}\n}}\n",
-        caddy.ip()
-    );
-    fs::write(&file, text)?;
-    let config = file.display().to_string();
-    let caddy_process = start(
-        "caddy",
-        &["run", "--adapter", "caddyfile", "--config", &config],
-    )?;
-
-    let config = format!(
-        "ports {{\n  dns = {DNS}\n}}\nserver {{\n  enabled = true\n}}\nclient {{\n  enabled = true\n  options = {{ \
-         \"driver.allowlist\" = \"mock_driver\" }}\n  ingress {{\n    http = {PORT}\n  }}\n}}\n"
-    );
-    let mut agent = Agent::launch(&options.binary, &[], &config)?;
-    agent.wait("a ready node", |agent| {
-        let nodes = http::get(agent.http, "/v1/nodes");
-        nodes.is_ok_and(|nodes| nodes.body[0]["Status"] == "ready")
-    })?;
-    let job = json!({ "Job": {
-        "ID": "web", "Type": "service", "Datacenters": ["*"],
-        "TaskGroups": [{ "Name": "g", "Services": [{
-            "Name": "web", "Provider": "nomad", "Address": server.ip().to_string(),
-            "PortLabel": PORT.to_string(),
-            "Tags": ["traefik.http.routers.web.rule=PathPrefix(`/`)"],
-        }], "Tasks": [{ "Name": "t", "Driver": "mock_driver",
-            "Resources": { "CPU": 20, "MemoryMB": 20 } }] }],
-    }});
-    http::put(agent.http, "/v1/jobs", &job)?;
-    let own = SocketAddr::new(agent.http.ip(), PORT);
-    let at = own;
-    agent.wait("a route", |_| {
-        let url = format!("http://{at}/");
-        let ran = Command::new("wrk")
-            .args(["-t1", "-c1", "-d1s", &url])
-            .output();
-        ran.is_ok_and(|ran| !String::from_utf8_lossy(&ran.stdout).contains("Non-2xx"))
-    })?;
-
-    let seconds = options.seconds.min(10);
-    eprintln!("requests from outside: {seconds} s each");
-    let mut measured = Vec::new();
-    for (name, addr) in [("nginx", nginx), ("caddy", caddy), ("tumen", own)] {
-        let (rate, slowest) = load(addr, seconds)?;
-        report.base(&format!("{name}: requests"), Unit::PerSecond, rate);
-        report.base(&format!("{name}: 99 % within"), Unit::Us, slowest);
-        measured.push(rate);
+    let server = SocketAddr::from((own_host(), HTTP));
+    let _server = proxies::server(dir.path(), server)?;
+    let (mut all, mut processes) = (Vec::new(), Vec::new());
+    for (name, start) in proxies::ALL {
+        let ip = own_host().into();
+        processes.push((name, start(dir.path(), ip, server)?));
+        all.push((name, ip));
     }
-    let resident = agent.resident_kb()? as f64 / 1e3;
-    for (name, process) in [("nginx", &nginx_process), ("caddy", &caddy_process)] {
+    let mut agent = start_agent(options)?;
+    let own = agent.http.ip();
+    all.push(("tumen", own));
+    add_routes(&agent, FEW, server)?;
+
+    let seconds = options.seconds.min(5);
+    eprintln!("requests from outside: {ROUNDS} times {seconds} s each");
+    for (kind, is_secure) in [("plain", false), ("TLS", true)] {
+        let sites: Vec<_> = all
+            .iter()
+            .map(|(_, ip)| Site::new(*ip, is_secure, 0))
+            .collect();
+        let mut rates = Vec::new();
+        for ((name, _), (rate, slowest)) in all.iter().zip(compare(&mut agent, &sites, seconds)?) {
+            report.base(&format!("{name}, {kind}: requests"), Unit::PerSecond, rate);
+            report.base(&format!("{name}, {kind}: 99 % within"), Unit::Us, slowest);
+            rates.push(rate);
+        }
+        for ((name, share), rate) in TARGETS.into_iter().zip(&rates) {
+            let what = format!("requests, {kind}, beside {share} times {name}");
+            report.add(&what, Unit::PerSecond, rates[TARGETS.len()], share * rate);
+        }
+    }
+    for (name, process) in &processes {
         report.base(
             &format!("{name}: resident"),
             Unit::Mb,
             process.resident_mb()?,
         );
     }
-    report.base("tumen: resident", Unit::Mb, resident);
-    report.add(
-        "requests, beside nginx",
-        Unit::PerSecond,
-        measured[2],
-        measured[0] / 1.5,
+    report.base(
+        "tumen: resident",
+        Unit::Mb,
+        agent.resident_kb()? as f64 / 1e3,
     );
-    report.add(
-        "requests, beside Caddy",
-        Unit::PerSecond,
-        measured[2],
-        measured[1],
-    );
-    look_up(SocketAddr::new(agent.http.ip(), DNS), report)?;
+
+    let mut large = start_agent(options)?;
+    add_routes(&large, MANY, server)?;
+    let sites = [
+        Site::new(own, false, FEW - 1),
+        Site::new(large.http.ip(), false, MANY - 1),
+    ];
+    let measured = compare(&mut large, &sites, seconds)?;
+    let what = format!("requests among {MANY} routes, beside {FEW}");
+    report.add(&what, Unit::PerSecond, measured[1].0, measured[0].0);
+    large.stop()?;
+
+    look_up(SocketAddr::new(own, DNS), report)?;
     agent.stop()
 }
 
-fn start_nginx(
-    dir: &Path,
-    name: &str,
-    upstream: &str,
-    addr: SocketAddr,
-    location: &str,
-) -> Result<Killed> {
-    let file = dir.join(format!("{name}.conf"));
-    let pid = dir.join(format!("{name}.pid"));
-    let text = format!(
-        "daemon off;\nworker_processes auto;\npid {};\nerror_log /dev/null;\nevents {{}}\n\
-         http {{\n access_log off;\n keepalive_requests 1000000;\n {upstream}\n server {{\n \
-         listen {addr};\n {location}\n }}\n}}\n",
-        pid.display()
+fn start_agent(options: &Options) -> Result<Agent> {
+    let config = format!(
+        "ports {{\n  dns = {DNS}\n}}\nserver {{\n  enabled = true\n}}\nclient {{\n  enabled = true\n  options = {{ \
+         \"driver.allowlist\" = \"mock_driver\" }}\n  ingress {{\n    http = {HTTP}\n    https = {HTTPS}\n  }}\n}}\n"
     );
-    fs::write(&file, text)?;
-    start("nginx", &["-c", &file.display().to_string()])
+    let mut agent = Agent::launch(&options.binary, &[], &config)?;
+    agent.wait("a ready node", |agent| {
+        let nodes = http::get(agent.http, "/v1/nodes");
+        nodes.is_ok_and(|nodes| nodes.body[0]["Status"] == "ready")
+    })?;
+    Ok(agent)
+}
+
+/// Runs a job with a route to `server` for each of so many sites. Its first service is `web`.
+fn add_routes(agent: &Agent, sites: usize, server: SocketAddr) -> Result<()> {
+    let service = |first: usize| {
+        let own = first..sites.min(first + ROUTES_PER_SERVICE);
+        let tags = own.map(|n| format!("traefik.http.routers.r{n}.rule=Host(`site-{n}.test`)"));
+        json!({
+            "Name": if first == 0 { "web".to_string() } else { format!("web-{first}") },
+            "Provider": "nomad", "Address": server.ip().to_string(),
+            "PortLabel": server.port().to_string(), "Tags": Vec::from_iter(tags),
+        })
+    };
+    let services = Vec::from_iter((0..sites).step_by(ROUTES_PER_SERVICE).map(service));
+    let job = json!({ "Job": {
+        "ID": "web", "Type": "service", "Datacenters": ["*"],
+        "TaskGroups": [{ "Name": "g", "Services": services, "Tasks": [{
+            "Name": "t", "Driver": "mock_driver", "Resources": { "CPU": 20, "MemoryMB": 20 },
+        }] }],
+    }});
+    http::put(agent.http, "/v1/jobs", &job).map(drop)
+}
+
+/// What wrk asks for.
+struct Site {
+    url: String,
+    host: String,
+}
+
+impl Site {
+    fn new(ip: IpAddr, is_secure: bool, number: usize) -> Self {
+        let (scheme, port) = if is_secure {
+            ("https", HTTPS)
+        } else {
+            ("http", HTTP)
+        };
+        Self {
+            url: format!("{scheme}://{ip}:{port}/"),
+            host: format!("Host: site-{number}.test"),
+        }
+    }
+}
+
+/// The medians of [`load`] for each site.
+fn compare(agent: &mut Agent, sites: &[Site], seconds: u64) -> Result<Vec<(f64, f64)>> {
+    for site in sites {
+        agent.wait(&site.url, |_| {
+            load(site, 1).is_ok_and(|(rate, _)| rate > 0.0)
+        })?;
+    }
+    let mut runs = vec![(Vec::new(), Vec::new()); sites.len()];
+    for _ in 0..ROUNDS {
+        for (site, runs) in sites.iter().zip(&mut runs) {
+            runs.extend([load(site, seconds)?]);
+        }
+    }
+    let medians = runs
+        .into_iter()
+        .map(|(rates, times)| (median(rates), median(times)));
+    Ok(medians.collect())
 }
 
 /// Requests a second, and the time in µs that 99 % of them do not exceed.
-fn load(addr: SocketAddr, seconds: u64) -> Result<(f64, f64)> {
+fn load(site: &Site, seconds: u64) -> Result<(f64, f64)> {
     let connections = format!("-c{CONNECTIONS}");
     let duration = format!("-d{seconds}s");
-    let url = format!("http://{addr}/");
-    let args = ["-t1", &connections, &duration, "--latency", &url];
+    let args = [
+        "-t1",
+        &connections,
+        &duration,
+        "--latency",
+        "-H",
+        &site.host,
+        &site.url,
+    ];
     let ran = Command::new("wrk").args(args).output()?;
     let out = String::from_utf8(ran.stdout)?;
     let field = |name: &str| {

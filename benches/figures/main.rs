@@ -29,6 +29,7 @@ mod ingress;
 mod mesh;
 mod packing;
 mod polls;
+mod proxies;
 mod reads;
 mod report;
 mod restarts;
