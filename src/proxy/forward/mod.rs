@@ -7,6 +7,8 @@ mod headers;
 mod inbound;
 mod outgoing;
 mod pool;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;

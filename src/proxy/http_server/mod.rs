@@ -74,7 +74,7 @@ where
     let service = service_fn(|request: Request<Incoming>| {
         Exchange::new(activity.begin(&request), respond(request))
     });
-    let conn = Wire::new(TimedWrites::new(&env.clock, conn), activity.clone());
+    let conn = Wire::new(TimedWrites::new(&activity, conn), activity.clone());
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()

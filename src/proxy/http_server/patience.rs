@@ -75,6 +75,10 @@ impl Activity {
             self.body_length.store(length.unwrap_or(UNKNOWN), Relaxed);
             self.is_responding.store(true, Relaxed);
         }
+        self.hold()
+    }
+
+    fn hold(self: &Arc<Self>) -> InProgress {
         let mut state = self.state.lock();
         state.has_begun = true;
         state.in_progress += 1;
@@ -141,16 +145,16 @@ impl Drop for InProgress {
 /// A connection whose writes fail after [`SEND_MAX`].
 pub(super) struct TimedWrites {
     conn: Conn,
-    clock: Arc<dyn Clock>,
-    /// Runs while a write waits.
-    timer: Option<BoxFuture<'static, ()>>,
+    activity: Arc<Activity>,
+    /// Runs while a write waits, and so long the connection is not idle.
+    timer: Option<(BoxFuture<'static, ()>, InProgress)>,
 }
 
 impl TimedWrites {
-    pub(super) fn new(clock: &Arc<dyn Clock>, conn: Conn) -> Self {
+    pub(super) fn new(activity: &Arc<Activity>, conn: Conn) -> Self {
         Self {
             conn,
-            clock: clock.clone(),
+            activity: activity.clone(),
             timer: None,
         }
     }
@@ -165,7 +169,8 @@ impl TimedWrites {
             self.timer = None;
             return written;
         }
-        let timer = self.timer.get_or_insert_with(|| self.clock.sleep(SEND_MAX));
+        let start = || (self.activity.clock.sleep(SEND_MAX), self.activity.hold());
+        let (timer, _) = self.timer.get_or_insert_with(start);
         ready!(timer.as_mut().poll(cx));
         self.timer = None;
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))

@@ -1,8 +1,10 @@
 mod connections;
 mod guards;
 mod handover;
+mod instances;
 mod middlewares;
 mod tcp;
+mod wire;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -316,35 +318,4 @@ async fn silent_clients_are_disconnected() {
         world.tasks.shutdown(),
     );
     ended.await.unwrap();
-}
-
-/// The connection to a machine that has died stays open.
-#[tokio::test(start_paused = true)]
-async fn a_dead_machine_does_not_keep_clients_waiting() {
-    let rule = ["routers.web.rule=Host(`shop.example`)"];
-    let services = ["10.0.0.1", "10.0.0.2"].map(|address| tagged(address, &rule));
-    let world = World::start(services.to_vec()).await;
-    world.serve("10.0.0.2").await;
-    let dying = world.sim.env("dying");
-    let listener = dying.net.listen(addr("10.0.0.1:8080")).await.unwrap();
-    let mut silent = None;
-    let client = async {
-        let started = world.env.clock.now();
-        for _ in 0..3 {
-            let response = world.get("/", "").await;
-            assert!(response.contains("from 10.0.0.2"), "{response}");
-        }
-        assert!(world.env.clock.now() - started < Duration::from_secs(3));
-    };
-    let server = async {
-        silent = Some(listener.accept().await.unwrap());
-        world.sim.network().power_off("dying");
-        std::future::pending::<()>().await;
-    };
-    tokio::select! {
-        () = client => {}
-        () = server => {}
-    }
-    assert!(silent.is_some());
-    world.tasks.shutdown().await;
 }

@@ -287,3 +287,51 @@ fn short_hash(text: &str) -> String {
     let hash = Sha256::digest(text);
     hash[..8].iter().map(|byte| format!("{byte:02x}")).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::testing::instance;
+
+    fn with(options: &str) -> Result<Backend, BackendError> {
+        let options = options.split(' ').filter_map(|one| one.split_once('='));
+        let options = options.map(|(name, value)| (format!("loadbalancer.{name}"), value.into()));
+        let transports = Transports::from([("Own".to_string(), Options::default())]);
+        Backend::new(
+            &[&instance("10.0.0.1", 1, "dc1")],
+            options.collect(),
+            &transports,
+        )
+    }
+
+    #[test]
+    fn a_url_takes_the_place_of_the_address() {
+        let backend = with("server.url=https://[2001:db8::1] server.weight=3").unwrap();
+        let target = &backend.targets[0];
+        assert_eq!((&*target.address, target.weight), ("[2001:db8::1]:443", 3));
+        assert_eq!(backend.protocol, Protocol::Https);
+        let both = with("server.url=http://a server.port=1");
+        assert_eq!(both.unwrap_err(), BackendError::UrlAndParts);
+    }
+
+    #[test]
+    fn no_option_is_dropped_in_silence() {
+        for option in [
+            "healthcheck.path=/",
+            "strategy=p2c",
+            "sticky.cookie.secure=yes",
+            "sticky.cookie.path=/;a",
+            "sticky.cookie.other=1",
+        ] {
+            assert_eq!(with(option).unwrap().notes.len(), 1, "{option}");
+        }
+        assert!(
+            with("serverstransport=own@file strategy=wrr")
+                .unwrap()
+                .notes
+                .is_empty()
+        );
+        let unknown = BackendError::NoTransport("other@file".to_string());
+        assert_eq!(with("serverstransport=other@file").unwrap_err(), unknown);
+    }
+}

@@ -18,7 +18,7 @@ mod index;
 mod labels;
 mod mesh;
 pub mod middleware;
-mod options;
+pub(crate) mod options;
 mod password;
 pub mod path;
 mod refused;

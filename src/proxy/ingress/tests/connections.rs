@@ -10,7 +10,7 @@ use super::*;
 use crate::http_server;
 use tumen_env::net::http1;
 
-const ALL: &str = "traefik.http.routers.web.rule=PathPrefix(`/`)";
+pub(super) const ALL: &str = "traefik.http.routers.web.rule=PathPrefix(`/`)";
 pub(super) const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
 pub(super) async fn respond(conn: &mut Conn, response: &str) {
