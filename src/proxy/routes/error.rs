@@ -32,7 +32,7 @@ pub(super) enum RouterError {
     NotInFile { kind: &'static str, name: String },
     #[error("{0} is neither in the tags of a service nor in the file that ingress.file names")]
     Provider(String),
-    #[error("its service {0} is not in the same tags")]
+    #[error("no tags of its namespace have the service {0}")]
     NoService(String),
     #[error("it must name one of the services in the tags")]
     SeveralServices,

@@ -7,6 +7,8 @@ use super::labels::Kind;
 use super::middleware::Middleware;
 use super::options::{OptionError, Options};
 use super::rule::Rule;
+use super::service::Tagged;
+use super::variant::Destination;
 use super::{Backend, Protocol};
 
 pub(super) const PREFIX: &str = "urlprefix-";
@@ -16,12 +18,11 @@ pub(super) const SHARES: u32 = 10_000;
 const URL: &str = r"^[a-z]+://([^/]*)/([^?]*)(\?.*)?$";
 
 /// A tag in the words of Traefik.
-pub(super) struct Tag {
-    pub(super) kind: Kind,
-    pub(super) name: String,
-    pub(super) router: Options,
-    pub(super) service: Options,
-    pub(super) extras: Extras,
+struct Tag {
+    kind: Kind,
+    router: Options,
+    service: Options,
+    extras: Extras,
 }
 
 /// What Traefik has no words for.
@@ -77,15 +78,15 @@ impl Extras {
     }
 }
 
-pub(super) fn parse(tag: &str) -> Result<Tag, RouterError> {
-    let mut words = tag.trim_start_matches(PREFIX).split_whitespace();
+/// Parses what follows [`PREFIX`].
+pub(super) fn parse(tag: &str) -> Result<Tagged, RouterError> {
+    let mut words = tag.split_whitespace();
     let source = words.next().ok_or(RouterError::Fabio("it is empty"))?;
     let options = words.map(|word| word.split_once('=').unwrap_or((word, "")));
     let options = options.map(|(name, value)| (name.to_string(), value.to_string()));
     let mut options: Options = options.collect();
     let mut tag = Tag {
         kind: Kind::Http,
-        name: source.to_string(),
         router: Options::default(),
         service: Options::default(),
         extras: Extras::default(),
@@ -107,7 +108,13 @@ pub(super) fn parse(tag: &str) -> Result<Tag, RouterError> {
         // With `=`, it is none of Traefik's.
         tag.router.set(format!("{name}={value}"), String::new());
     }
-    Ok(tag)
+    Ok(Tagged {
+        kind: tag.kind,
+        name: source.to_string(),
+        options: tag.router,
+        destination: Ok(Destination::Own(tag.service)),
+        fabio: Some(tag.extras),
+    })
 }
 
 impl Tag {

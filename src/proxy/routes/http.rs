@@ -11,6 +11,7 @@ use super::options::Options;
 use super::router::{Scope, Tls, middlewares, take_entry_points, take_priority};
 use super::rule::Rule;
 use super::service::{Origin, Router};
+use super::variant::dashed;
 use super::{Backend, fabio, index};
 use tumen_model::traffic::EntryPoint;
 
@@ -125,8 +126,11 @@ impl Route {
     }
 }
 
-/// By default, the name of the service is its host.
+/// By default, the name of the service is its host, also as Traefik spells it.
 pub(super) fn take_rule(options: &mut Options, router: &Router<'_>) -> String {
-    let default = || format!("Host(`{}`)", router.instance().name);
-    options.take("rule").unwrap_or_else(default)
+    let name = &router.instance().name;
+    options.take("rule").unwrap_or_else(|| match dashed(name) {
+        same if same.eq_ignore_ascii_case(name) => format!("Host(`{name}`)"),
+        other => format!("Host(`{name}`, `{other}`)"),
+    })
 }

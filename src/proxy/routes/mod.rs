@@ -32,6 +32,7 @@ mod tests;
 mod traefik1;
 pub mod transport;
 pub mod udp;
+mod variant;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -15,25 +15,15 @@ use super::index::Key;
 use super::labels::{Kind, Labels};
 use super::options::Options;
 use super::refused::Refused;
-use super::router::{Name, Scope};
+use super::router::Scope;
 use super::tcp::TcpRoute;
 use super::udp::UdpRoute;
+use super::variant::{Destination, Servers, Variant};
 use super::{Backend, Problem, Route, fabio};
 use tumen_model::ServiceRegistration;
 
 /// The options of a service in which instances may differ that take turns at one route.
 const OF_INSTANCE: [&str; 2] = ["server.port", "server.weight"];
-
-/// The instances of a service that have the same tags for routes.
-#[derive(Debug)]
-pub(super) struct Variant {
-    pub(super) tags: Vec<String>,
-    pub(super) labels: Labels,
-    /// Not empty; the newest first.
-    pub(super) instances: Vec<ServiceRegistration>,
-    /// Since when none has these tags any more. `instances` are then the last ones, as critical.
-    pub(super) absent_since: Option<Instant>,
-}
 
 /// Where a route comes from, and how it is found.
 #[derive(Clone, Debug, Default)]
@@ -55,14 +45,10 @@ pub(super) struct Router<'a> {
     /// Those of the first variant; the others have the same middlewares.
     pub(super) labels: &'a Labels,
     pub(super) fabio: Option<fabio::Extras>,
-    members: Vec<Member<'a>>,
-}
-
-struct Member<'a> {
-    position: usize,
-    variant: &'a Variant,
-    /// The options of its service; `None`: the router leads nowhere.
-    service: Result<Option<Options>, RouterError>,
+    /// Those that have it, with their positions.
+    variants: Vec<(usize, &'a Variant)>,
+    /// Where it leads.
+    servers: Result<Vec<Servers>, RouterError>,
 }
 
 /// What a service adds to the routes.
@@ -73,8 +59,9 @@ pub(super) struct ServiceRoutes {
     pub(super) udp: Vec<Arc<UdpRoute>>,
     pub(super) refused: Vec<Arc<Refused>>,
     pub(super) problems: Vec<Problem>,
-    /// The middlewares that it has looked for in the tags of other services, with what it found.
-    pub(super) borrowed: BTreeMap<(Kind, String), Option<Options>>,
+    /// What it has looked for in the tags of other services, with what it found.
+    middlewares: BTreeMap<(Kind, String), Option<Options>>,
+    services: BTreeMap<(Kind, String), Vec<Servers>>,
 }
 
 /// What routes depend on beside the tags of their service.
@@ -82,8 +69,9 @@ pub(super) struct ServiceRoutes {
 pub(super) struct Context<'a> {
     pub(super) file: &'a Definitions,
     pub(super) entries: &'a [Entry],
-    /// Finds a middleware in the tags of the namespace.
-    pub(super) shared: &'a dyn Fn(Kind, &str) -> Option<Options>,
+    /// They find a name in the tags of the namespace.
+    pub(super) middleware: &'a dyn Fn(Kind, &str) -> Option<Options>,
+    pub(super) service: &'a dyn Fn(Kind, &str) -> Vec<Servers>,
 }
 
 impl ServiceRoutes {
@@ -91,11 +79,17 @@ impl ServiceRoutes {
     pub(super) fn new(variants: &[Variant], context: Context<'_>) -> Self {
         let (mut routes, mut reasons) = (Self::default(), Vec::new());
         let borrowed = RefCell::new(BTreeMap::new());
-        for router in routers(variants, &mut reasons) {
+        let mut others = |kind, name: &str| {
+            let found = routes.services.entry((kind, name.to_string()));
+            found
+                .or_insert_with(|| (context.service)(kind, name))
+                .clone()
+        };
+        for router in routers(variants, &mut others, &mut reasons) {
             let find = |name: &str| {
                 let own = router.labels.objects[router.kind].middlewares.get(name);
                 own.cloned().or_else(|| {
-                    let found = (context.shared)(router.kind, name);
+                    let found = (context.middleware)(router.kind, name);
                     let key = (router.kind, name.to_string());
                     borrowed.borrow_mut().insert(key, found.clone());
                     found
@@ -130,8 +124,15 @@ impl ServiceRoutes {
                 routes.problems.push(problem);
             }
         }
-        routes.borrowed = borrowed.into_inner();
+        routes.middlewares = borrowed.into_inner();
         routes
+    }
+
+    /// Whether what it took from the tags of other services is still the same.
+    pub(super) fn is_current(&self, context: Context<'_>) -> bool {
+        let (mut middlewares, mut services) = (self.middlewares.iter(), self.services.iter());
+        middlewares.all(|((kind, name), found)| *found == (context.middleware)(*kind, name))
+            && services.all(|((kind, name), found)| *found == (context.service)(*kind, name))
     }
 
     /// Returns the options of its service that have no effect.
@@ -144,83 +145,68 @@ impl ServiceRoutes {
         if router.labels.are_incomplete && router.fabio.is_none() {
             return Err(RouterError::Incomplete);
         }
-        Ok(match router.kind {
+        let backend: &Backend = match router.kind {
             Kind::Http => {
-                &self
-                    .http
-                    .push_mut(Route::new(router, scope, entries)?.into())
-                    .backend
-                    .notes
+                let route = Route::new(router, scope, entries)?;
+                &self.http.push_mut(route.into()).backend
             }
             Kind::Tcp => {
-                &self
-                    .tcp
-                    .push_mut(TcpRoute::new(router, scope)?.into())
-                    .backend
-                    .notes
+                let route = TcpRoute::new(router, scope)?;
+                &self.tcp.push_mut(route.into()).backend
             }
             Kind::Udp => {
-                &self
-                    .udp
-                    .push_mut(UdpRoute::new(router, scope.file)?.into())
-                    .backend
-                    .notes
+                let route = UdpRoute::new(router, scope.file)?;
+                &self.udp.push_mut(route.into()).backend
             }
-        })
+        };
+        Ok(&backend.notes)
     }
 }
 
 /// The routers of all variants, each once. What has no effect is added to `reasons`.
-fn routers<'a>(variants: &'a [Variant], reasons: &mut Vec<String>) -> Vec<Router<'a>> {
+fn routers<'a>(
+    variants: &'a [Variant],
+    others: &mut dyn FnMut(Kind, &str) -> Vec<Servers>,
+    reasons: &mut Vec<String>,
+) -> Vec<Router<'a>> {
     let mut all = BTreeMap::new();
     for (position, variant) in variants.iter().enumerate() {
         let (labels, mut notes) = (&variant.labels, variant.labels.notes.clone());
-        let mut add = |kind, name: String, options: Options, service, fabio| {
-            let member = Member {
-                position,
-                variant,
-                service,
-            };
-            let middlewares = &labels.objects[kind].middlewares;
-            let same = (kind, name.clone(), options.clone(), member.shared_options());
+        for tag in tagged(variant, &mut notes) {
+            let kind = tag.kind;
+            let shared = tag
+                .destination
+                .as_ref()
+                .map(shared_part)
+                .map_err(ToString::to_string);
+            let middlewares = (&labels.objects[kind].middlewares, labels.are_incomplete);
             let same = (
-                same,
-                middlewares,
-                labels.are_incomplete,
-                Option::clone(&fabio),
-            );
-            let router = all.entry(same).or_insert(Router {
                 kind,
-                name,
-                options,
+                tag.name.clone(),
+                tag.options.clone(),
+                tag.fabio.clone(),
+            );
+            let router = all.entry((same, shared, middlewares)).or_insert(Router {
+                kind,
+                name: tag.name,
+                options: tag.options,
                 labels,
-                fabio,
-                members: Vec::new(),
+                fabio: tag.fabio,
+                variants: Vec::new(),
+                servers: Ok(Vec::new()),
             });
-            router.members.push(member);
-        };
-        for (kind, name, mut options) in variant.traefik_routers() {
-            if !options.take_all("observability.").is_empty() {
-                notes.push(format!("router {name}: observability has no effect"));
-            }
-            options.take("rulesyntax");
-            let service = variant.service(kind, options.take("service").as_deref());
-            add(kind, name, options, service, None);
-        }
-        for tag in variant
-            .tags
-            .iter()
-            .filter(|tag| tag.starts_with(fabio::PREFIX))
-        {
-            match fabio::parse(tag) {
-                Ok(tag) => add(
-                    tag.kind,
-                    tag.name,
-                    tag.router,
-                    Ok(Some(tag.service)),
-                    Some(tag.extras),
-                ),
-                Err(error) => notes.push(format!("{tag}: {error}")),
+            router.variants.push((position, variant));
+            match (tag.destination, &mut router.servers) {
+                (Ok(Destination::Own(options)), Ok(servers)) => {
+                    let instances = variant.instances.clone();
+                    servers.push(Servers { instances, options });
+                }
+                (Ok(Destination::Other(name)), servers) if variant.absent_since.is_none() => {
+                    let found = Some(others(kind, &name)).filter(|found| !found.is_empty());
+                    *servers = found.ok_or(RouterError::NoService(name));
+                }
+                (Err(error), servers) => *servers = Err(error),
+                (Ok(_), _) => {}
             }
         }
         if variant.absent_since.is_none() {
@@ -230,81 +216,54 @@ fn routers<'a>(variants: &'a [Variant], reasons: &mut Vec<String>) -> Vec<Router
     all.into_values().collect()
 }
 
-impl Variant {
-    fn traefik_routers(&self) -> Vec<(Kind, String, Options)> {
-        let of_kind = |kind| {
-            let routers = self.labels.objects[kind].routers.clone().into_iter();
-            routers.map(move |(name, options)| (kind, name, options))
-        };
-        match self.labels.enable {
-            Some(false) => Vec::new(),
-            Some(true) if !self.labels.have_routers() => {
-                let name = self.instances[0].name.to_ascii_lowercase();
-                vec![(Kind::Http, name, Options::default())]
-            }
-            _ => Kind::ALL.into_iter().flat_map(of_kind).collect(),
-        }
-    }
-
-    /// The options of the service that a router names, or of the only one.
-    fn service(&self, kind: Kind, named: Option<&str>) -> Result<Option<Options>, RouterError> {
-        let services = &self.labels.objects[kind].services;
-        let mut options = match named {
-            Some("noop@internal") => return Ok(None),
-            Some(named) => {
-                let (Name::Near(name) | Name::Tags(name)) = Name::parse(named)? else {
-                    return Err(RouterError::NoService(named.to_string()));
-                };
-                // Traefik makes a service under the registered name.
-                let is_registered = dashed(name) == dashed(&self.instances[0].name);
-                let found = services.get(&name.to_ascii_lowercase()).cloned();
-                let found = found.or_else(|| is_registered.then(Options::default));
-                found.ok_or_else(|| RouterError::NoService(name.to_string()))?
-            }
-            None if services.len() > 1 => return Err(RouterError::SeveralServices),
-            None => services.values().next().cloned().unwrap_or_default(),
-        };
-        // Sidecar proxies pass no datagrams on.
-        if let Some(connect) = (kind == Kind::Udp).then_some(false).or(self.labels.connect) {
-            options.set("connect".to_string(), connect.to_string());
-        }
-        Ok(Some(options))
-    }
+/// A router as the tags of one variant have it.
+pub(super) struct Tagged {
+    pub(super) kind: Kind,
+    pub(super) name: String,
+    pub(super) options: Options,
+    pub(super) destination: Result<Destination, RouterError>,
+    pub(super) fabio: Option<fabio::Extras>,
 }
 
-/// A name as Traefik spells it: its letters and digits, with one dash for whatever is between them.
-fn dashed(name: &str) -> String {
-    let words = name.split(|c: char| !c.is_alphanumeric());
-    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
-    words.join("-").to_lowercase()
+fn tagged(variant: &Variant, notes: &mut Vec<String>) -> Vec<Tagged> {
+    let mut all = Vec::new();
+    for (kind, name, mut options) in variant.routers() {
+        if !options.take_all("observability.").is_empty() {
+            notes.push(format!("router {name}: observability has no effect"));
+        }
+        options.take("rulesyntax");
+        let destination = variant.destination(kind, options.take("service").as_deref());
+        all.push(Tagged {
+            kind,
+            name,
+            options,
+            destination,
+            fabio: None,
+        });
+    }
+    for tag in &variant.tags {
+        match tag.strip_prefix(fabio::PREFIX).map(fabio::parse) {
+            Some(Ok(router)) => all.push(router),
+            Some(Err(error)) => notes.push(format!("{tag}: {error}")),
+            None => {}
+        }
+    }
+    all
 }
 
-impl Member<'_> {
-    /// What must be the same for instances that take turns.
-    fn shared_options(&self) -> Result<Option<Options>, String> {
-        let mut options = self.service.clone().map_err(|error| error.to_string())?;
-        if let Some(options) = &mut options {
-            for name in OF_INSTANCE {
-                options.take(&format!("loadbalancer.{name}"));
-            }
-            if let Some(url) = options.take("loadbalancer.server.url") {
-                let scheme = url.split(':').next().unwrap_or_default();
-                options.set("loadbalancer.server.scheme".to_string(), scheme.to_string());
-            }
+/// What must be the same for instances that take turns.
+fn shared_part(destination: &Destination) -> Destination {
+    let mut destination = destination.clone();
+    if let Destination::Own(options) = &mut destination {
+        for name in OF_INSTANCE {
+            options.take(&format!("loadbalancer.{name}"));
         }
-        Ok(options)
-    }
-
-    fn backend(&self, file: &Definitions) -> Result<Backend, RouterError> {
-        let instances: Vec<_> = self.variant.instances.iter().collect();
-        let options = self.service.clone()?;
-        let leads_nowhere = options.is_none();
-        let mut backend = Backend::new(&instances, options.unwrap_or_default(), &file.transports)?;
-        if leads_nowhere {
-            backend.targets = Default::default();
+        if let Some(url) = options.take("loadbalancer.server.url") {
+            let scheme = url.split(':').next().unwrap_or_default();
+            options.set("loadbalancer.server.scheme".to_string(), scheme.to_string());
         }
-        Ok(backend)
     }
+    destination
 }
 
 impl Router<'_> {
@@ -316,34 +275,49 @@ impl Router<'_> {
         }
     }
 
+    /// Those that it leads to, or else those that have it.
     pub(super) fn instances(&self) -> impl Iterator<Item = &ServiceRegistration> {
-        self.members.iter().flat_map(|one| &one.variant.instances)
+        let servers = self.servers.as_deref().unwrap_or_default();
+        let own = self.variants.iter().filter(|_| servers.is_empty());
+        let own = own.flat_map(|(_, variant)| &variant.instances);
+        servers.iter().flat_map(|one| &one.instances).chain(own)
     }
 
-    /// The newest of its instances.
+    /// The newest instance that has it.
     pub(super) fn instance(&self) -> &ServiceRegistration {
-        &self.members[0].variant.instances[0]
+        &self.variants[0].1.instances[0]
     }
 
     /// Without `keys`.
     pub(super) fn origin(&self) -> Origin {
-        let since = self.members.iter().map(|one| one.variant.absent_since);
+        let since = self.variants.iter().map(|(_, one)| one.absent_since);
         let since: Option<Vec<_>> = since.collect();
         Origin {
-            variants: self.members.iter().map(|one| one.position).collect(),
+            variants: self.variants.iter().map(|(at, _)| *at).collect(),
             absent_since: since.into_iter().flatten().max(),
             is_idle: !self.instances().any(crate::instances::works),
             keys: Vec::new(),
         }
     }
 
+    /// It has the name of the service with the router, wherever that leads.
     pub(super) fn backend(&self, file: &Definitions) -> Result<Backend, RouterError> {
-        let mut backend = self.members[0].backend(file)?;
-        let mut targets = backend.targets.to_vec();
-        for member in &self.members[1..] {
-            targets.extend_from_slice(&member.backend(file)?.targets);
+        let (mut first, mut targets) = (None, Vec::new());
+        for Servers { instances, options } in self.servers.as_ref().map_err(Clone::clone)? {
+            let instances: Vec<_> = instances.iter().collect();
+            let backend = Backend::new(&instances, options.clone(), &file.transports)?;
+            targets.extend_from_slice(&backend.targets);
+            first.get_or_insert(backend);
         }
-        backend.targets = targets.into_iter().collect();
-        Ok(backend)
+        let (own, targets) = (self.instance(), targets.into_iter().collect());
+        let plain = Backend::plain(own.namespace.clone(), own.name.clone(), targets);
+        Ok(match first {
+            Some(first) => Backend {
+                service: plain.service,
+                targets: plain.targets,
+                ..first
+            },
+            None => plain,
+        })
     }
 }

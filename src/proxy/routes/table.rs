@@ -3,6 +3,7 @@
 //! Pure. Routes outlive their last instance: for a moment while instances change their tags, and for
 //! longer while a service has none at all, so that its hosts are unavailable and not unknown.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use super::definitions::Definitions;
 use super::entry::Entry;
 use super::labels::{Kind, Labels};
 use super::options::Options;
-use super::service::{Context, ServiceRoutes, Variant};
+use super::service::{Context, ServiceRoutes};
+use super::variant::{Servers, Variant};
 use super::{Routes, fabio};
 use tumen_model::ingress_hosts::HostOwners;
 use tumen_model::service::ServiceHealth;
@@ -134,24 +136,54 @@ impl RouteTable {
 
     /// The routes of all services.
     pub fn routes(&mut self) -> Routes {
-        let shared = self.shared_middlewares();
-        for ((namespace, _), service) in &mut self.services {
-            let find = |kind, name: &str| shared.get(&(namespace.clone(), kind, name.to_string()));
-            let is_current = |routes: &ServiceRoutes| {
-                let mut borrowed = routes.borrowed.iter();
-                borrowed.all(|((kind, name), found)| found.as_ref() == find(*kind, name))
-            };
-            if !service.routes.as_ref().is_some_and(is_current) {
-                let context = Context {
-                    file: &self.file,
-                    entries: &self.entries,
-                    shared: &|kind, name| find(kind, name).cloned(),
-                };
-                service.routes = Some(ServiceRoutes::new(&service.variants, context));
+        let mut new = self.outdated().into_iter();
+        for service in self.services.values_mut() {
+            if let Some(routes) = new.next().flatten() {
+                service.routes = Some(routes);
             }
         }
         let all = self.services.values().filter_map(|one| one.routes.as_ref());
         Routes::of_services(all, &self.entries, &self.owners, &self.file)
+    }
+
+    /// For each service, its new routes if it needs any.
+    fn outdated(&self) -> Vec<Option<ServiceRoutes>> {
+        let middlewares = LazyCell::new(|| self.shared_middlewares());
+        let services = LazyCell::new(|| self.shared_services());
+        let anew = |((namespace, _), service): (&(Namespace, _), &Service)| {
+            let key = |kind, name: &str| (namespace.clone(), kind, name.to_string());
+            let context = Context {
+                file: &self.file,
+                entries: &self.entries,
+                middleware: &|kind, name| middlewares.get(&key(kind, name)).cloned(),
+                service: &|kind, name| services.get(&key(kind, name)).cloned().unwrap_or_default(),
+            };
+            let is_current = service
+                .routes
+                .as_ref()
+                .is_some_and(|of| of.is_current(context));
+            (!is_current).then(|| ServiceRoutes::new(&service.variants, context))
+        };
+        self.services.iter().map(anew).collect()
+    }
+
+    /// The services in the tags of each namespace.
+    fn shared_services(&self) -> BTreeMap<(Namespace, Kind, String), Vec<Servers>> {
+        let mut shared: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let variants = self.services.values().flat_map(|one| &one.variants);
+        for variant in variants.filter(|one| one.labels.enable != Some(false)) {
+            for kind in Kind::ALL {
+                for (name, options) in variant.services(kind) {
+                    let instances = variant.instances.clone();
+                    let key = (instances[0].namespace.clone(), kind, name);
+                    shared
+                        .entry(key)
+                        .or_default()
+                        .push(Servers { instances, options });
+                }
+            }
+        }
+        shared
     }
 
     /// The middlewares in the tags of each namespace. The newest instance of a service counts.

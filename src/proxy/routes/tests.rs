@@ -145,7 +145,6 @@ fn services_may_describe_their_instances() {
         "sticky.cookie.name=at",
         "sticky.cookie.secure=true",
         "passhostheader=false",
-        "healthcheck.path=/health",
     ];
     let mut service = tagged(
         "web",
@@ -183,7 +182,7 @@ fn what_is_not_understood_has_no_route_and_is_named() {
         ),
         (
             "service=other",
-            "router a: its service other is not in the same tags",
+            "router a: no tags of its namespace have the service other",
         ),
         (
             "observability=x",

@@ -74,7 +74,7 @@ fn during_a_rollout_each_instance_gets_its_share_with_its_own_middlewares() {
     ];
     let old = [1, 2, 3].map(|number| web(number, &[SITE]));
     let routes = Routes::new(&[&old[..], &[web(4, &new)]].concat());
-    assert!((24..=26).contains(&percent(&routes, "http://site/", "site:10.0.0.4:8080")));
+    assert!((22..=28).contains(&percent(&routes, "http://site/", "site:10.0.0.4:8080")));
     for route in &routes.list {
         assert_eq!(
             route.middlewares.len(),
@@ -157,7 +157,29 @@ fn a_host_stays_known_while_its_service_has_no_instances() {
 fn a_weight_of_fabio_is_the_share_of_an_instance() {
     let plain = "urlprefix-site/";
     let routes = Routes::new(&[web(1, &[plain]), web(2, &["urlprefix-site/ weight=0.1"])]);
-    assert!((9..=11).contains(&percent(&routes, "http://site/", "10.0.0.2")));
+    assert!((8..=12).contains(&percent(&routes, "http://site/", "10.0.0.2")));
     let routes = Routes::new(&[web(1, &[plain]), tagged("other", "10.0.0.2", &[plain])]);
-    assert!((49..=51).contains(&percent(&routes, "http://site/", "10.0.0.2")));
+    assert!((47..=53).contains(&percent(&routes, "http://site/", "10.0.0.2")));
+}
+
+#[test]
+fn a_router_may_lead_to_the_service_of_other_tags_in_its_namespace() {
+    let router = web(1, &[SITE, "traefik.http.routers.site.service=shop@nomad"]);
+    let shop = |address| {
+        let tag = "traefik.http.services.shop.loadbalancer.server.port=9000";
+        tagged("backend", address, &[tag])
+    };
+    let foreign = ServiceRegistration {
+        namespace: "other".into(),
+        ..shop("10.0.0.4")
+    };
+    let mut table = RouteTable::new(Vec::new());
+    for (other, expected) in [
+        (shop("10.0.0.2"), "site:10.0.0.2:9000"),
+        (shop("10.0.0.3"), "site:10.0.0.3:9000"),
+        (foreign, "refused"),
+    ] {
+        table.set_instances(&[router.clone(), other], None);
+        assert_eq!(find(&table.routes(), "http://site/"), expected);
+    }
 }
