@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
+use hyper::ext::ReasonPhrase;
 use hyper::{Response, StatusCode};
 use pin_project_lite::pin_project;
 
@@ -62,6 +63,8 @@ impl<F: Future<Output = Response<Body>>> Future for Exchange<F> {
 
 fn client_closed() -> Response<Body> {
     let mut response = Response::new(Body::from("Client Closed Request"));
+    let reason = ReasonPhrase::from_static(b"Client Closed Request");
+    response.extensions_mut().insert(reason);
     *response.status_mut() = StatusCode::from_u16(CLIENT_CLOSED).expect("it has three digits");
     response
 }

@@ -26,8 +26,9 @@ use tumen_env::{Conn, Env, TaskSet, timeout};
 /// How long a client may be silent between two requests, or take to send the header of one. With HTTP/2
 /// and a request in progress, it is asked then whether it is still there.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(60);
-/// How many headers a request or response may have.
-pub(super) const HEADERS_MAX: usize = 1000;
+/// How many headers a request or response may have. hyper prepares room for all of them in each
+/// message: for 1,000, that is a twentieth of the time of a request.
+pub(super) const HEADERS_MAX: usize = 256;
 /// How large they may be together: with HTTP/2 as in the buffer that hyper has for HTTP/1.
 pub(super) const HEAD_BYTES_MAX: u32 = 408 << 10;
 /// How long requests in progress may take when the agent ends.
