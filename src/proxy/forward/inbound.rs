@@ -175,6 +175,11 @@ impl Inbound {
             || self.client.is_trusted && said().is_some_and(|one| one == "https" || one == "wss")
     }
 
+    /// How many bytes the body has, if that is known.
+    pub(crate) fn body_size(&self) -> Option<u64> {
+        hyper::body::Body::size_hint(&self.body).exact()
+    }
+
     /// Makes the body fail beyond `max` bytes. Returns false if it is known to have more.
     pub(crate) fn limit_body(&self, max: usize) -> bool {
         self.body.limit(max as u64)

@@ -7,6 +7,7 @@ use http_body_util::Limited;
 use hyper::body::Body as _;
 use hyper::{Response, StatusCode};
 
+use super::budget::{Budget, Share};
 use super::held::Held;
 use super::{Own, with_reason};
 use crate::forward::{BodyError, Inbound};
@@ -21,32 +22,47 @@ pub(super) async fn hold(request: &mut Inbound, max: usize) -> Result<Option<Byt
     }
 }
 
-/// Reads a body of up to `held` bytes. Returns false if it is known to have more than `max`; else it
-/// breaks off there.
-pub(super) async fn limit(
+/// Reads a body of up to `held` bytes, if there is room for it.
+pub(super) async fn try_hold(
+    budget: &Budget,
     request: &mut Inbound,
     held: usize,
-    max: Option<usize>,
-) -> Result<bool, Own> {
-    let max = max.unwrap_or(usize::MAX);
-    hold(request, held.min(max)).await?;
-    Ok(request.limit_body(max))
-}
-
-pub(super) async fn request(sizes: &Buffering, request: &mut Inbound) -> Result<(), Own> {
-    if limit(request, sizes.request_held, sizes.request_max).await? {
-        return Ok(());
+) -> Result<Option<Share>, Own> {
+    let share = budget.take(request.body_size(), held);
+    if share.is_some() {
+        hold(request, held).await?;
     }
-    Err(with_reason(StatusCode::PAYLOAD_TOO_LARGE).into())
+    Ok(share)
 }
 
-pub(super) async fn response(sizes: &Buffering, response: Response<Body>) -> Response<Body> {
+pub(super) async fn request(
+    budget: &Budget,
+    sizes: &Buffering,
+    request: &mut Inbound,
+) -> Result<Option<Share>, Own> {
+    let max = sizes.request_max.unwrap_or(usize::MAX);
+    let share = try_hold(budget, request, sizes.request_held.min(max)).await?;
+    if !request.limit_body(max) {
+        return Err(with_reason(StatusCode::PAYLOAD_TOO_LARGE).into());
+    }
+    Ok(share)
+}
+
+pub(super) async fn response(
+    budget: &Budget,
+    sizes: &Buffering,
+    response: Response<Body>,
+) -> Response<Body> {
     if response.body().is_end_stream() {
         return response;
     }
     let (parts, body) = response.into_parts();
     let max = sizes.response_max.unwrap_or(usize::MAX);
-    let body = Held::read(body, sizes.response_held.min(max)).await;
+    let held = sizes.response_held.min(max);
+    let body = match budget.take(body.size_hint().exact(), held) {
+        Some(share) => Held::read(body, held).await.with(share),
+        None => Held::read(body, 0).await,
+    };
     let size = body.size_hint().lower().max(body.start().len() as u64);
     if size > max as u64 || body.is_broken() {
         return with_reason(StatusCode::INTERNAL_SERVER_ERROR);

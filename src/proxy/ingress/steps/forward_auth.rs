@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use hyper::body::Body as _;
 use hyper::header::{
     AUTHORIZATION, CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue,
     LOCATION, SET_COOKIE, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
@@ -11,13 +12,14 @@ use hyper::header::{
 use hyper::{Request, Response, StatusCode};
 use url::{Position, Url};
 
+use super::budget::Budget;
 use super::held::Held;
 use super::redirect::{client_scheme, own_scheme, port_of};
-use super::{Layer, Own, User, bare, buffering, current_host};
+use super::{Layer, Own, Steps, User, bare, buffering, current_host};
 use crate::forward::{Forwarder, Inbound, remove_alike};
 use crate::routes::Protocol;
 use crate::routes::middleware::{ForwardAuth, Trust};
-use tumen_env::{Env, timeout};
+use tumen_env::timeout;
 
 /// How long the server may take.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -37,18 +39,20 @@ const FRAMING: [HeaderName; 8] = [
 
 /// Lets a request pass only if the server responds with 2xx. Any other response is for the client.
 pub(super) async fn ask<'a>(
-    env: &Env,
+    Steps { env, budget, .. }: &Steps,
     forwarder: &Forwarder,
     auth: &'a ForwardAuth,
     request: &mut Inbound,
 ) -> Result<Vec<Layer<'a>>, Own> {
     let refuse = |status| Own::from(bare(status, Body::empty()));
+    let share = budget.take(request.body_size(), auth.body_max.unwrap_or(0));
+    let share = share.ok_or_else(|| refuse(StatusCode::SERVICE_UNAVAILABLE))?;
     let body = match auth.body_max {
         Some(max) => buffering::hold(request, max).await?,
         None => Some(Bytes::new()),
     };
     let body = body.ok_or_else(|| refuse(StatusCode::UNAUTHORIZED))?;
-    let asked = exchange(forwarder, auth, question(auth, request, body));
+    let asked = exchange(budget, forwarder, auth, question(auth, request, body));
     let answer = timeout(&*env.clock, ANSWER_MAX, asked).await;
     let answer = answer.unwrap_or(Err(NoAnswer::Late)).map_err(|reason| {
         tracing::debug!(target: "ingress", server = %auth.address, %reason, "forwardauth failed");
@@ -63,7 +67,9 @@ pub(super) async fn ask<'a>(
     if !answer.status().is_success() {
         return Err(denial(auth, answer.map(Body::new)).into());
     }
-    Ok(admit(auth, answer.headers(), request.headers_mut()))
+    let mut layers = admit(auth, answer.headers(), request.headers_mut());
+    layers.push(Layer::Body(share));
+    Ok(layers)
 }
 
 /// Why the server has not decided.
@@ -77,9 +83,12 @@ enum NoAnswer {
     Broken,
     #[error("it takes too long")]
     Late,
+    #[error("too many bodies are held")]
+    NoRoom,
 }
 
 async fn exchange(
+    budget: &Budget,
     forwarder: &Forwarder,
     auth: &ForwardAuth,
     mut question: Request<Bytes>,
@@ -96,7 +105,11 @@ async fn exchange(
         .ask(&address, protocol, &auth.transport, question)
         .await?;
     let (parts, body) = answer.into_parts();
-    let body = Held::read(body, auth.response_max.unwrap_or(BODY_READ)).await;
+    let share = budget.take(body.size_hint().exact(), auth.response_max.unwrap_or(0));
+    let share = share.ok_or(NoAnswer::NoRoom)?;
+    let body = Held::read(body, auth.response_max.unwrap_or(BODY_READ))
+        .await
+        .with(share);
     if body.is_broken() || parts.status.is_informational() {
         return Err(NoAnswer::Broken);
     }

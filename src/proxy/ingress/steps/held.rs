@@ -8,12 +8,16 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 
+use super::budget::Share;
+
 /// As a body, it has all that the original had.
 pub(super) struct Held {
     start: Bytes,
     /// The trailers or the error behind `start`.
     end: Option<Result<Frame<Bytes>, axum::Error>>,
     rest: Option<Body>,
+    /// The room for `start`.
+    share: Option<Share>,
 }
 
 impl Held {
@@ -32,7 +36,19 @@ impl Held {
             }
         };
         let start = start.freeze();
-        Self { start, end, rest }
+        Self {
+            start,
+            end,
+            rest,
+            share: None,
+        }
+    }
+
+    pub(super) fn with(self, share: Share) -> Self {
+        Self {
+            share: Some(share),
+            ..self
+        }
     }
 
     pub(super) fn start(&self) -> &[u8] {
@@ -55,6 +71,7 @@ impl hyper::body::Body for Held {
         if !self.start.is_empty() {
             return Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut self.start)))));
         }
+        self.share = None;
         match &mut self.rest {
             Some(rest) => Pin::new(rest).poll_frame(cx),
             None => Poll::Ready(self.end.take()),

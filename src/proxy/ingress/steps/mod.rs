@@ -4,6 +4,7 @@
 //! response, whoever has made it, passes the same layers in the opposite order.
 
 mod basic_auth;
+mod budget;
 mod buffering;
 mod client_certificate;
 mod compress;
@@ -24,6 +25,7 @@ use hyper::header::{HOST, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use hyper::{Response, StatusCode};
 
 use self::basic_auth::Passwords;
+use self::budget::{Budget, Share};
 use self::limits::{Counters, Place, Slot};
 use crate::forward::{Forwarder, Inbound};
 use crate::http_server::text;
@@ -53,6 +55,8 @@ enum Layer<'a> {
     /// The names of cookies that only the server of `forwardauth` sets, and what it has set.
     Cookies(&'a [String], Vec<HeaderValue>),
     InFlight(Slot),
+    /// The room for the body of the request.
+    Body(Share),
     Buffering(&'a Buffering),
     Compress(&'a Compress, compress::Accepted),
     ContentType,
@@ -70,6 +74,7 @@ struct Passage<'a> {
 /// What middlewares remember between requests.
 pub(super) struct Steps {
     env: Env,
+    budget: Budget,
     counters: Counters,
     passwords: Passwords,
 }
@@ -78,6 +83,7 @@ impl Steps {
     pub(super) fn new(env: &Env) -> Self {
         Self {
             env: env.clone(),
+            budget: Budget::default(),
             counters: Counters::default(),
             passwords: Passwords::default(),
         }
@@ -130,12 +136,7 @@ impl Steps {
         }
         let (forwarder, backend) = (passage.forwarder, &passage.route.backend);
         match passage.retry {
-            Some(retry) => {
-                Box::pin(retry::forward(
-                    &self.env, retry, forwarder, backend, request,
-                ))
-                .await
-            }
+            Some(retry) => Box::pin(retry::forward(self, retry, forwarder, backend, request)).await,
             None => Ok(forwarder.forward(backend, request).await),
         }
     }
@@ -172,7 +173,7 @@ impl Steps {
                 layers.push(Layer::User(user));
             }
             Middleware::ForwardAuth(auth) => {
-                let asked = forward_auth::ask(&self.env, passage.forwarder, auth, request);
+                let asked = forward_auth::ask(self, passage.forwarder, auth, request);
                 layers.extend(Box::pin(asked).await?);
             }
             Middleware::IpAllowList {
@@ -202,7 +203,8 @@ impl Steps {
             }
             Middleware::Retry(retry) => passage.retry = Some(retry),
             Middleware::Buffering(sizes) => {
-                buffering::request(sizes, request).await?;
+                let share = buffering::request(&self.budget, sizes, request).await?;
+                layers.extend(share.map(Layer::Body));
                 layers.push(Layer::Buffering(sizes));
             }
             Middleware::Compress(wanted) => {
@@ -232,8 +234,11 @@ impl Steps {
             Layer::Cookies(names, cookies) => {
                 forward_auth::replace_cookies(names, cookies, response.headers_mut());
             }
+            Layer::Body(share) => drop(share),
             Layer::InFlight(slot) => return response.map(|body| slot.during(body)),
-            Layer::Buffering(sizes) => return buffering::response(sizes, response).await,
+            Layer::Buffering(sizes) => {
+                return buffering::response(&self.budget, sizes, response).await;
+            }
             Layer::Compress(wanted, accepted) => {
                 return compress::response(wanted, accepted, response).await;
             }

@@ -5,17 +5,16 @@ use std::time::Duration;
 use axum::body::Body;
 use hyper::{Response, StatusCode};
 
-use super::{Own, buffering, error};
+use super::{Own, Steps, buffering, error};
 use crate::forward::{Forwarder, Inbound, Unanswered};
 use crate::routes::Backend;
 use crate::routes::middleware::Retry;
-use tumen_env::Env;
 
 /// The longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 pub(super) async fn forward(
-    env: &Env,
+    Steps { env, budget, .. }: &Steps,
     retry: &Retry,
     forwarder: &Forwarder,
     backend: &Backend,
@@ -23,7 +22,12 @@ pub(super) async fn forward(
 ) -> Result<Response<Body>, Own> {
     let is_idempotent = !["POST", "PATCH", "LOCK"].contains(&request.method().as_str());
     let by_status = !retry.statuses.is_empty() && (is_idempotent || retry.any_method);
-    if by_status && !buffering::limit(&mut request, retry.body_held, retry.body_max).await? {
+    let _share = if by_status {
+        buffering::try_hold(budget, &mut request, retry.body_held).await?
+    } else {
+        None
+    };
+    if by_status && !request.limit_body(retry.body_max.unwrap_or(usize::MAX)) {
         return Err(error(
             StatusCode::PAYLOAD_TOO_LARGE,
             "Request body too large\n",

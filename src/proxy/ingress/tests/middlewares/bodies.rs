@@ -139,3 +139,23 @@ async fn a_missing_type_is_guessed() {
         assert_eq!(response.body(), body);
     }
 }
+
+/// Threat: ingress-abuse
+#[tokio::test(start_paused = true)]
+async fn all_requests_together_hold_only_so_much() {
+    let site = Site::start(&[&[AUTH, "forwardauth.forwardbody=true"]]).await;
+    let clock = &site.world.env.clock;
+    let mut uploads = Vec::new();
+    for _ in 0..64 {
+        let mut conn = site.world.connect(80).await;
+        let head = b"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 4194304\r\n\r\n";
+        conn.write_all(head).await.unwrap();
+        uploads.push(conn);
+    }
+    clock.sleep(Duration::from_secs(1)).await;
+    assert_eq!(site.send("PUT /", &[], "a").await.status(), 503);
+    assert_eq!(site.get(&[]).await.status(), 200);
+    uploads.pop();
+    clock.sleep(Duration::from_secs(1)).await;
+    assert_eq!(site.send("PUT /", &[], "a").await.status(), 200);
+}
