@@ -121,9 +121,8 @@ impl Rule {
                 values.any(|found| found.as_bytes() == value.as_bytes())
             }
             Self::HeaderRegexp(name, value) => {
-                let values = request.headers.get_all(name).iter();
-                let mut values = values.filter_map(|found| found.to_str().ok());
-                values.any(|found| value.is_match(found))
+                let mut values = request.headers.get_all(name).iter();
+                values.any(|found| value.is_match(&String::from_utf8_lossy(found.as_bytes())))
             }
             Self::Query(key, value) => url::form_urlencoded::parse(request.query.as_bytes())
                 .any(|(k, v)| k == *key && value.as_ref().is_none_or(|value| v == *value)),
@@ -285,6 +284,14 @@ fn one_or(mut rules: Vec<Rule>, many: fn(Vec<Rule>) -> Rule) -> Rule {
     }
 }
 
+/// Traefik's rules name an IPv6 address without its brackets.
+fn as_in_url(host: &str) -> String {
+    match host.parse::<std::net::Ipv6Addr>() {
+        Ok(_) => format!("[{}]", canonical(host)),
+        Err(_) => canonical(host),
+    }
+}
+
 fn tcp_matcher(name: &str, args: Vec<String>) -> Result<Rule, String> {
     match name {
         "HostSNI" if args.iter().any(|host| host == "*") => Ok(Rule::All(Vec::new())),
@@ -307,7 +314,7 @@ fn matcher(name: &str, args: Vec<String>) -> Result<Rule, String> {
     };
     let paths = |args: &[String]| args.iter().map(|path| spelling(path)).collect();
     Ok(match name {
-        "Host" | "HostHeader" => Rule::Host(args.iter().map(|host| canonical(host)).collect()),
+        "Host" | "HostHeader" => Rule::Host(args.iter().map(|host| as_in_url(host)).collect()),
         "HostRegexp" => Rule::HostRegexp(regexes(&args)?),
         // Traefik 2 allows expressions in paths.
         "Path" | "PathPrefix" if args.iter().any(|path| path.contains('{')) => {

@@ -69,6 +69,8 @@ struct Passage<'a> {
     layers: Vec<Layer<'a>>,
     /// Only the forwarding is repeated, so that several of them do not multiply. The last counts.
     retry: Option<&'a Retry>,
+    /// Whether a middleware has replaced the path.
+    is_replaced: bool,
 }
 
 /// What middlewares remember between requests.
@@ -104,6 +106,7 @@ impl Steps {
             forwarder,
             layers: Vec::new(),
             retry: None,
+            is_replaced: false,
         };
         // Boxed, so that requests without middlewares do not pay for its size.
         Box::pin(async move {
@@ -156,8 +159,10 @@ impl Steps {
                 path::strip(middleware, request)?;
             }
             Middleware::AddPrefix(prefix) => path::prepend(prefix, request)?,
-            Middleware::ReplacePath(new) => path::replace(new, request)?,
-            Middleware::ReplacePathRegex(rewrite) => path::rewrite(rewrite, request)?,
+            Middleware::ReplacePath(new) => path::replace(new, request, &mut passage.is_replaced)?,
+            Middleware::ReplacePathRegex(rewrite) => {
+                path::rewrite(rewrite, request, &mut passage.is_replaced)?
+            }
             Middleware::RedirectScheme {
                 scheme,
                 port,

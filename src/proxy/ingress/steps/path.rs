@@ -34,15 +34,26 @@ pub(super) fn prepend(prefix: &str, request: &mut Inbound) -> Result<(), PathErr
     request.set_path(NormalPath::rewritten(&new)?)
 }
 
-pub(super) fn replace(new: &str, request: &mut Inbound) -> Result<(), PathError> {
-    remove_alike(request.headers_mut(), &REPLACED);
+/// `is_replaced`: whether `X-Replaced-Path` is from an earlier middleware, and not from the client.
+pub(super) fn replace(
+    new: &str,
+    request: &mut Inbound,
+    is_replaced: &mut bool,
+) -> Result<(), PathError> {
+    if !std::mem::replace(is_replaced, true) {
+        remove_alike(request.headers_mut(), &REPLACED);
+    }
     if let Ok(old) = HeaderValue::try_from(request.path().encoded()) {
-        request.headers_mut().insert(REPLACED, old);
+        request.headers_mut().append(REPLACED, old);
     }
     request.set_path(NormalPath::rewritten(new)?)
 }
 
-pub(super) fn rewrite(rewrite: &Rewrite, request: &mut Inbound) -> Result<(), PathError> {
+pub(super) fn rewrite(
+    rewrite: &Rewrite,
+    request: &mut Inbound,
+    is_replaced: &mut bool,
+) -> Result<(), PathError> {
     let new = rewrite.apply(request.path().as_str())?;
-    new.map_or(Ok(()), |new| replace(&new, request))
+    new.map_or(Ok(()), |new| replace(&new, request, is_replaced))
 }
