@@ -18,6 +18,10 @@ seed() { # TARGET CORPUS
     job_file) cp examples/*.nomad.hcl tests/fixtures/{jobs,parse}/*.hcl "$2" ;;
     agent_file) cp examples/*.agent.hcl tests/fixtures/agent/*.hcl "$2" ;;
     template) grep '^| `' docs/reference/template-functions.md | split -l 1 - "$2/line-" ;;
+    proxy_header)
+      printf 'PROXY TCP6 2001:db8::1 ::1 1 2\r\n' >"$2/text"
+      printf '\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0caaaabbbbccdd' >"$2/binary"
+      ;;
     route_tags)
       grep -rhoE '"(traefik\.|urlprefix-)[^"]*"' docs examples src/proxy | tr -d '"' |
         sed '1~6i traefik.enable=true' | split -l 7 - "$2/tags-"

@@ -26,6 +26,7 @@ use tumen_jobspec as jobspec;
 use tumen_jobspec::{NoHostAccess, Source, Variables};
 use tumen_model::service::ServiceHealth;
 use tumen_model::{AllocId, Level, NodeId, ServiceRegistration, Timestamp};
+use tumen_proxy::proxy_protocol::{self, Start};
 use tumen_proxy::routes::Routes;
 use tumen_rpc::api::{Call, Query};
 use tumen_rpc::{codec, frame};
@@ -91,6 +92,18 @@ pub fn route_tags(bytes: &[u8]) {
         sidecar: None,
     };
     drop(Routes::new(&[service]));
+}
+
+/// Reads the start of a connection from a load balancer.
+pub fn proxy_header(bytes: &[u8]) {
+    if let Ok(Start::Header(length, ends)) = proxy_protocol::parse(bytes) {
+        let alone = proxy_protocol::parse(&bytes[..length]);
+        assert_eq!(
+            alone,
+            Ok(Start::Header(length, ends)),
+            "data has changed it"
+        );
+    }
 }
 
 /// Renders a template, with the input as a variable, too.

@@ -177,7 +177,13 @@ fn node_config(
         reservable_cores: settings.reservable_cores.clone(),
         host_volumes: settings.host_volumes.clone(),
         host_networks: host_networks(settings),
-        entry_points: settings.ingress.entry_points.clone(),
+        entry_points: Vec::from_iter(
+            settings
+                .ingress
+                .entry_points
+                .iter()
+                .map(|one| one.published()),
+        ),
         advertising: settings.advertising.clone(),
         consul_attributes: super::consul::attributes(config, addrs),
         eligible: !settings.default_ineligible,

@@ -47,6 +47,12 @@ pub enum BuildError {
     IngressFile(#[from] crate::ingress_file::IngressFileError),
     #[error("TLS setup failed")]
     Tls(#[from] TlsError),
+    #[error("could not open the access log `{}`", .path.display())]
+    AccessLog {
+        path: PathBuf,
+        #[source]
+        source: std::io::Error,
+    },
     #[error("could not open the audit log `{}`", .path.display())]
     Audit {
         path: PathBuf,

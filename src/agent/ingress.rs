@@ -1,17 +1,17 @@
 //! Starts the ingress for requests from outside, on agents that are configured for it.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
 use tumen_client::Client;
 use tumen_env::tls::{self, FileError, PemFile};
-use tumen_env::{Env, Listener, TaskSet};
-use tumen_proxy::ingress::{self, Settings};
-use tumen_proxy::routes::{Definitions, Entry};
+use tumen_env::{Env, TaskSet};
+use tumen_proxy::ingress::{self, Entrance, Settings};
+use tumen_proxy::routes::Definitions;
 use tumen_rpc::Api;
 
+use super::access_file;
 use super::config::{Config, IngressConfig};
 use super::error::BuildError;
 use super::ingress_file::IngressFile;
@@ -31,13 +31,15 @@ pub(super) async fn start(
     };
     let mut settings = read_files(env, ingress).map_err(TlsError::from)?;
     for entry in &ingress.entry_points {
-        let listener = listen(env, SocketAddr::new(ingress.address, entry.port)).await?;
-        settings.listeners.push((entry.clone(), listener));
+        listen(env, entry, &mut settings).await?;
+    }
+    if let Some((path, format)) = &ingress.access_log {
+        settings.access_log = Some((access_file::open(path)?, *format));
     }
     let token = process.child_token();
     let tasks = TaskSet::new(token.clone());
     if let Some((path, client)) = ingress.file.clone().zip(client.cloned()) {
-        let entries = ingress.entry_points.iter().map(Entry::from).collect();
+        let entries = ingress.entry_points.iter().map(Entrance::entry).collect();
         let file = IngressFile {
             env: env.clone(),
             path,
@@ -72,12 +74,27 @@ fn read_files(env: &Env, ingress: &IngressConfig) -> Result<Settings, FileError>
     Ok(settings)
 }
 
-async fn listen(env: &Env, addr: SocketAddr) -> Result<Box<dyn Listener>, BuildError> {
-    let listener = env.ingress_runtime.within(env.net.listen(addr)).await;
-    listener.map_err(|source| BuildError::Listen {
+async fn listen(env: &Env, entry: &Entrance, settings: &mut Settings) -> Result<(), BuildError> {
+    let (runtime, addr) = (&env.ingress_runtime, entry.addr);
+    let failed = |source| BuildError::Listen {
         what: "failed to start the ingress",
-        protocol: "tcp",
+        protocol: if entry.is_udp { "udp" } else { "tcp" },
         addr,
         source,
-    })
+    };
+    if entry.is_udp {
+        let socket = runtime.within(env.net.bind_udp_dual(addr)).await;
+        settings
+            .sockets
+            .push((entry.clone(), socket.map_err(failed)?));
+    } else {
+        let listener = runtime.within(env.net.listen_dual(addr)).await;
+        settings
+            .listeners
+            .push((entry.clone(), listener.map_err(failed)?));
+    }
+    Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -19,6 +19,7 @@
     )
 )]
 
+mod access_file;
 mod acl;
 mod audit;
 mod build;

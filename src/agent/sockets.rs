@@ -1,7 +1,7 @@
 //! Binds the agent's ports, before anything else starts.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select_all};
@@ -34,8 +34,13 @@ pub(super) async fn bind(env: &Env, config: &Config) -> Result<Sockets, BuildErr
             source,
         }
     };
+    let is_dual = wanted.http.ip() == Ipv4Addr::UNSPECIFIED && config.bind_http_also.is_empty();
     let listen_http = async |addr| {
-        let listener = env.net.listen(addr).await;
+        let listener = if is_dual {
+            env.net.listen_dual(addr).await
+        } else {
+            env.net.listen(addr).await
+        };
         listener.map_err(fail("failed to start HTTP listener", "tcp", addr))
     };
     let mut http = listen_http(wanted.http).await?;
@@ -64,8 +69,16 @@ pub(super) async fn bind(env: &Env, config: &Config) -> Result<Sockets, BuildErr
     }
     let what = "failed to start the gossip";
     let serf = serf.map_err(fail(what, "tcp and udp", wanted.serf))?;
+    let bound = http.local_addr().unwrap_or(wanted.http);
+    if is_dual && bound.is_ipv6() && !config.acl.enabled {
+        tracing::warn!(
+            target: "agent", port = bound.port(),
+            "the HTTP API also listens on all IPv6 addresses, and acl.enabled is not set: close the \
+             port in the firewall for IPv6, too, or name addresses in addresses.http"
+        );
+    }
     let addrs = Addrs {
-        http: http.local_addr().unwrap_or(wanted.http),
+        http: SocketAddr::new(wanted.http.ip(), bound.port()),
         rpc: rpc.local_addr().unwrap_or(wanted.rpc),
         serf: serf.addr(),
     };

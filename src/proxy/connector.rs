@@ -191,7 +191,7 @@ pub(super) async fn connect_watched(env: &Env, dial: &Dial<'_>, watch: Watch) ->
     env.net.connect_watched(addr, limit, watch).await
 }
 
-async fn resolve(env: &Env, address: &str) -> io::Result<SocketAddr> {
+pub(super) async fn resolve(env: &Env, address: &str) -> io::Result<SocketAddr> {
     if let Ok(addr) = address.parse() {
         return Ok(addr);
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::io::InspectReader;
 
-use tumen_env::{Conn, Env, Listener};
+use tumen_env::{Conn, Ends, Env, Listener, Metrics};
 use tumen_model::text::address::IpRange;
 use tumen_rpc::ConnLimiter;
 
@@ -15,6 +15,8 @@ use tumen_rpc::ConnLimiter;
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// How many connections any address may have by default, if that is at most a tenth of all.
 const SHARE: u32 = 100;
+/// The counter of connections and sessions that were beyond a limit.
+pub(crate) const TOO_MANY: &str = "tumen.proxy.too_many_connections";
 
 /// How many connections a listener has at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,9 +45,49 @@ impl ConnLimits {
         }
     }
 
-    pub(crate) fn trusts(&self, ip: IpAddr) -> bool {
+    fn trusts(&self, ip: IpAddr) -> bool {
         let mut ranges = self.trusted_proxies.iter();
         ranges.any(|range| range.contains(ip.to_canonical()))
+    }
+}
+
+/// Counts the connections or sessions of each address.
+pub(crate) struct Shares {
+    metrics: Metrics,
+    limits: ConnLimits,
+    shares: ConnLimiter,
+    /// For the connections beyond the share of their address.
+    spare: Arc<Semaphore>,
+}
+
+impl Shares {
+    pub(crate) fn new(env: &Env, limits: ConnLimits) -> Self {
+        let (share, spare) = match limits.per_address {
+            Some(limit) => (limit, 0),
+            None => ((limits.all / 10).clamp(1, SHARE), limits.all / 5 * 4),
+        };
+        Self {
+            metrics: env.metrics.clone(),
+            shares: ConnLimiter::new(share),
+            spare: Arc::new(Semaphore::new(spare as usize)),
+            limits,
+        }
+    }
+
+    /// Counts one until the result is dropped. `None`: the address has too many.
+    pub(crate) fn take(&self, from: IpAddr) -> Option<impl Send + Unpin + use<>> {
+        if self.limits.trusts(from) {
+            return Some((None, None));
+        }
+        if let Some(share) = self.shares.acquire(subscriber(from)) {
+            return Some((Some(share), None));
+        }
+        let spare = self.spare.clone().try_acquire_owned().ok();
+        if spare.is_none() {
+            self.metrics.incr(TOO_MANY, &[]);
+            tracing::debug!(target: "proxy", %from, "an address has too many connections");
+        }
+        Some((None, Some(spare?)))
     }
 }
 
@@ -53,34 +95,32 @@ impl ConnLimits {
 pub(crate) struct Gate {
     env: Env,
     listener: Box<dyn Listener>,
-    limits: ConnLimits,
     all: Arc<Semaphore>,
-    shares: ConnLimiter,
-    /// For the connections beyond the share of their address.
-    spare: Arc<Semaphore>,
+    shares: Shares,
 }
 
 impl Gate {
     pub(crate) fn new(env: &Env, listener: Box<dyn Listener>, limits: ConnLimits) -> Self {
-        let (share, spare) = match limits.per_address {
-            Some(limit) => (limit, 0),
-            None => ((limits.all / 10).clamp(1, SHARE), limits.all / 5 * 4),
-        };
         Self {
             env: env.clone(),
             listener,
             all: Arc::new(Semaphore::new(limits.all as usize)),
-            shares: ConnLimiter::new(share),
-            spare: Arc::new(Semaphore::new(spare as usize)),
-            limits,
+            shares: Shares::new(env, limits),
         }
     }
 
     /// The next connection within the limits, which counts until it is dropped. Cancel-safe.
     pub(crate) async fn accept(&self) -> (Conn, SocketAddr) {
+        let (conn, ends) = self.accept_for(|_| false).await;
+        (conn, ends.peer)
+    }
+
+    /// The same with peers that relay the connections of others. Those count for no address until they
+    /// are [admitted](Self::admit).
+    pub(crate) async fn accept_for(&self, is_relay: impl Fn(IpAddr) -> bool) -> (Conn, Ends) {
         loop {
             let place = self.all.clone().acquire_owned().await;
-            let (conn, from) = match self.listener.accept().await {
+            let (conn, ends) = match self.listener.accept_ends().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::warn!(target: "proxy", %error, "could not accept a connection");
@@ -88,28 +128,26 @@ impl Gate {
                     continue;
                 }
             };
-            let (mut share, mut spare) = (None, None);
-            if !self.limits.trusts(from.ip()) {
-                share = self.shares.acquire(subscriber(from.ip()));
-                if share.is_none() {
-                    spare = self.spare.clone().try_acquire_owned().ok();
-                    if spare.is_none() {
-                        self.env
-                            .metrics
-                            .incr("tumen.proxy.too_many_connections", &[]);
-                        tracing::debug!(target: "proxy", %from, "an address has too many connections");
-                        continue;
-                    }
-                }
+            if is_relay(ends.peer.ip()) {
+                return (holding(conn, place), ends);
             }
-            // The connection owns them, since it outlives its task after a change of the protocol.
-            let permits = (place, share, spare);
-            let hold = move |_: &[u8]| {
-                let _held = &permits;
-            };
-            return (Box::new(InspectReader::new(conn, hold)), from);
+            if let Some(share) = self.shares.take(ends.peer.ip()) {
+                return (holding(conn, (place, share)), ends);
+            }
         }
     }
+
+    /// Counts a relayed connection for its client. `None`: that has too many.
+    pub(crate) fn admit(&self, conn: Conn, client: IpAddr) -> Option<Conn> {
+        Some(holding(conn, self.shares.take(client)?))
+    }
+}
+
+/// A connection owns its permits, since it outlives its task after a change of the protocol.
+fn holding(conn: Conn, permits: impl Send + Unpin + 'static) -> Conn {
+    Box::new(InspectReader::new(conn, move |_: &[u8]| {
+        let _held = &permits;
+    }))
 }
 
 /// What counts as one client: with IPv6, each has a whole network of 64 bits.
@@ -145,7 +183,7 @@ mod tests {
         }
 
         fn local_addr(&self) -> io::Result<SocketAddr> {
-            Err(io::ErrorKind::Unsupported.into())
+            Ok(([10, 0, 0, 9], 80).into())
         }
     }
 

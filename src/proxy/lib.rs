@@ -23,5 +23,6 @@ mod gate;
 mod http_server;
 pub mod ingress;
 pub mod instances;
+pub mod proxy_protocol;
 pub mod routes;
 pub mod sidecar;

@@ -64,6 +64,7 @@ fn what_the_fuzzers_have_found_is_handled() {
             "frame_and_messages" => garbage::frame_and_messages,
             "job_file" => garbage::job_file,
             "job_request" => garbage::job_request,
+            "proxy_header" => garbage::proxy_header,
             "route_tags" => garbage::route_tags,
             "saved_state" => garbage::saved_state,
             "template" => garbage::template,
@@ -109,6 +110,18 @@ traefik.http.services.a.loadbalancer.server.port=80
 urlprefix-*.a.example/api strip=/api";
     let sample = tags.as_bytes().to_vec();
     feed("tags", 3_000, &[sample], garbage::route_tags);
+}
+
+#[test]
+fn damaged_headers_of_the_proxy_protocol_are_handled() {
+    let samples = [
+        &b"PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\nGET /"[..],
+        b"PROXY TCP6 2001:db8::1 ::1 65535 2\r\n",
+        b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0caaaabbbbccddGET /",
+        b"\r\n\r\n\0\r\nQUIT\n\x21\x21\0\x28aaaaaaaaaaaaaaaabbbbbbbbbbbbbbbbccdd\x04\0\x01\0",
+    ];
+    let samples = samples.map(<[u8]>::to_vec);
+    feed("PROXY headers", 5_000, &samples, garbage::proxy_header);
 }
 
 #[test]

@@ -225,7 +225,7 @@ mod tests {
         let text = "ingress {\n https = 443\n acme { email = \"a@b.example\" }\n }\n}";
         let ingress = config(text).unwrap().client.unwrap().ingress;
         assert!(ingress.address.is_unspecified());
-        let ports = ingress.entry_points.iter().map(|entry| entry.port);
+        let ports = ingress.entry_points.iter().map(|entry| entry.addr.port());
         assert_eq!(Vec::from_iter(ports), [443]);
         assert!(ingress.acme.unwrap().directory.contains("letsencrypt.org"));
     }

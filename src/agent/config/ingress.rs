@@ -3,17 +3,17 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use super::HostInfo;
 use super::values::ConfigReader;
-use tumen_model::traffic::EntryPoint;
-use tumen_proxy::ingress::{AcmeConfig, ConnLimits};
-use tumen_proxy::routes::tcp::entry_point;
+use tumen_model::text::address::IpRange;
+use tumen_proxy::ingress::{AcmeConfig, ConnLimits, Entrance, LogFormat};
 
 /// Where requests from outside of the cluster arrive, and where their certificates come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IngressConfig {
     pub address: IpAddr,
     /// Empty: there is no ingress.
-    pub entry_points: Vec<EntryPoint>,
+    pub entry_points: Vec<Entrance>,
     /// Without the certificates in `acme_ca_file`.
     pub acme: Option<AcmeConfig>,
     /// With the certificate of the authority's own server.
@@ -24,12 +24,17 @@ pub struct IngressConfig {
     /// With what tags call `NAME@file`.
     pub file: Option<PathBuf>,
     pub limits: ConnLimits,
+    pub access_log: Option<(PathBuf, LogFormat)>,
 }
 
 impl ConfigReader<'_> {
     /// `address`: that of the agent.
-    pub(super) fn ingress(&mut self, address: IpAddr) -> IngressConfig {
-        let entry_points = self.entry_points();
+    pub(super) fn ingress(&mut self, address: IpAddr, machine: &HostInfo) -> IngressConfig {
+        let address = self
+            .ip("client.ingress.address", machine)
+            .unwrap_or(address);
+        let limits = self.ingress_limits();
+        let entry_points = self.entry_points(address, &limits.trusted_proxies, machine);
         IngressConfig {
             address,
             entry_points,
@@ -38,7 +43,8 @@ impl ConfigReader<'_> {
             backend_ca_file: self.text("client.ingress.backend_ca_file").map(Into::into),
             backend_tls_skip_verify: self.bool("client.ingress.backend_tls_skip_verify", false),
             file: self.text("client.ingress.file").map(Into::into),
-            limits: self.ingress_limits(),
+            limits,
+            access_log: self.access_log(),
         }
     }
 
@@ -52,33 +58,38 @@ impl ConfigReader<'_> {
         ConnLimits {
             all,
             per_address: self.is_set(key).then(|| self.int(key, 0)),
-            trusted_proxies: self.ip_ranges("client.ingress.trusted_proxies"),
+            trusted_proxies: self.ingress_proxies(),
         }
     }
 
-    fn entry_points(&mut self) -> Vec<EntryPoint> {
-        let mut keys = vec![
-            (
-                EntryPoint::HTTP.to_string(),
-                "client.ingress.http".to_string(),
-            ),
-            (
-                EntryPoint::HTTPS.to_string(),
-                "client.ingress.https".to_string(),
-            ),
-        ];
-        for name in self.texts("client.ingress.tcp").into_keys() {
-            let (name, key) = (entry_point(&name), format!("client.ingress.tcp.{name}"));
-            if keys.iter().any(|(taken, _)| *taken == name) {
-                self.reject(&key, ": another port has this name");
-            }
-            keys.push((name, key));
+    /// Those of the agent's HTTP API, unless the ingress has its own.
+    fn ingress_proxies(&mut self) -> Vec<IpRange> {
+        let key = "client.ingress.trusted_proxies";
+        if self.is_set(key) {
+            return self.ip_ranges(key);
         }
-        let all = keys.into_iter().map(|(name, key)| EntryPoint {
-            name,
-            port: self.int(&key, 0),
-            is_udp: false,
-        });
-        all.filter(|entry| entry.port > 0).collect()
+        // A mistake is reported for the HTTP API.
+        let errors = self.errors.len();
+        let ranges = self.ip_ranges("http_trusted_proxies");
+        self.errors.truncate(errors);
+        ranges
+    }
+
+    fn access_log(&mut self) -> Option<(PathBuf, LogFormat)> {
+        let block = "client.ingress.access_log";
+        let key = "client.ingress.access_log.format";
+        let format = match self.text(key).as_deref() {
+            None | Some("common") => LogFormat::Common,
+            Some("json") => LogFormat::Json,
+            Some(_) => {
+                self.reject_value(key, "common or json");
+                LogFormat::Common
+            }
+        };
+        let key = "client.ingress.access_log.path";
+        if self.is_set(block) && !self.is_set(key) {
+            self.reject(block, " needs a path");
+        }
+        Some((self.path(key, key)?, format))
     }
 }

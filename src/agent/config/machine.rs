@@ -10,7 +10,7 @@ use super::values::ConfigReader;
 use tumen_model::ConfigValue;
 
 /// The keys whose values tools fill in for each machine.
-const FILLED_IN: [&str; 10] = [
+const FILLED_IN: [&str; 12] = [
     "addresses.",
     "advertise.",
     "bind_addr",
@@ -18,6 +18,8 @@ const FILLED_IN: [&str; 10] = [
     "client.host_ip",
     "client.host_network.",
     "client.host_volume.",
+    "client.ingress.address",
+    "client.ingress.entry_point.",
     "client.network_interface",
     "server.oidc_issuer",
     "vault.address",

@@ -11,6 +11,7 @@ mod artifact;
 mod audit;
 mod catalog;
 mod docker;
+mod entry_points;
 mod exec;
 pub mod flags;
 mod gc;

@@ -41,6 +41,7 @@ pub(super) fn host_and_port(text: &str) -> (&str, Option<u16>) {
 pub fn resolve(settings: &Settings) -> BTreeMap<String, IpAddr> {
     let is_address = |key: &str| {
         matches!(key, "bind_addr" | "client.host_ip")
+            || (key.starts_with("client.ingress.") && key.ends_with(".address"))
             || key.starts_with("addresses.")
             || key.starts_with("advertise.")
     };
@@ -50,8 +51,10 @@ pub fn resolve(settings: &Settings) -> BTreeMap<String, IpAddr> {
             continue;
         };
         for address in split(text).iter().filter(|_| is_address(key)) {
+            let address = address.split('/').next().unwrap_or_default();
             let (name, _) = host_and_port(address);
             let known = address.contains("{{")
+                || name.parse::<u16>().is_ok()
                 || name.parse::<IpAddr>().is_ok()
                 || address.parse::<SocketAddr>().is_ok();
             if known || name.is_empty() {

@@ -57,6 +57,7 @@ pub const BLOCKS: &[&str] = &[
     "client.options",
     "client.artifact",
     "client.ingress",
+    "client.ingress.access_log",
     "client.ingress.acme",
     "client.ingress.tcp",
     "client.reserved",

@@ -508,7 +508,7 @@ impl ConfigReader<'_> {
         let holds = |(_, ip): &&(String, IpAddr)| Some(*ip) == host_ip;
         let holder = machine.interfaces.iter().find(holds);
         ClientConfig {
-            ingress: self.ingress(bound),
+            ingress: self.ingress(bound, machine),
             networks: self.networks(),
             state_dir: self.path("client.state_dir", "client.state_dir"),
             alloc_dir: self.path("client.alloc_dir", "client.alloc_dir"),

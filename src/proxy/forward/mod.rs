@@ -41,6 +41,17 @@ const SENT_MAX: usize = 3;
 /// How often a request with a timeout looks whether its body has been sent.
 const UPLOAD_INTERVAL: Duration = Duration::from_millis(100);
 
+/// In the extensions of a request whose response is to have [`Answered`].
+#[derive(Clone, Copy)]
+pub(crate) struct NameInstance;
+
+/// The instance that a response is from.
+#[derive(Clone)]
+pub(crate) struct Answered {
+    pub(crate) address: String,
+    pub(crate) has_tls: bool,
+}
+
 /// Forwards requests.
 pub(super) struct Forwarder {
     env: Env,
@@ -112,6 +123,15 @@ impl Forwarder {
                     let cookie = cookie.filter(|_| preferred != Some(&target.id));
                     if let Some(cookie) = cookie.and_then(|cookie| cookie.header(&target.id)) {
                         prepend_cookie(response.headers_mut(), cookie);
+                    }
+                    if request.parts.extensions.get::<NameInstance>().is_some() {
+                        response.extensions_mut().insert(Answered {
+                            address: target.address.clone(),
+                            has_tls: matches!(
+                                backend.protocol,
+                                Protocol::Https | Protocol::UnverifiedHttps
+                            ),
+                        });
                     }
                     return response;
                 }

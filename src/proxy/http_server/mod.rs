@@ -5,6 +5,7 @@ mod patience;
 mod wire;
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -15,12 +16,14 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::{CipherSuite, ProtocolVersion};
 
 use self::exchange::Exchange;
 #[cfg(test)]
 pub(crate) use self::patience::SEND_MAX;
 use self::patience::{Activity, TimedWrites};
 use self::wire::Wire;
+use crate::routes::Options;
 use tumen_env::{Conn, Env, TaskSet, timeout};
 
 /// How long a client may be silent between two requests, or take to send the header of one. With HTTP/2
@@ -59,6 +62,10 @@ impl Client {
 pub(crate) struct Secrecy {
     /// Those of the client, its own first.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
+    pub(crate) version: Option<ProtocolVersion>,
+    pub(crate) cipher_suite: Option<CipherSuite>,
+    /// The operator's options that it has fulfilled.
+    pub(crate) options: Option<Arc<Options>>,
 }
 
 /// Responds to requests with HTTP/1.1 or HTTP/2, until the connection or `tasks` end.

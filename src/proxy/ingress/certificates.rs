@@ -109,6 +109,13 @@ impl Certificates {
         self.unsigned(host.unwrap_or_else(|| DEFAULT.to_string()))
     }
 
+    /// Whether a variable has a certificate for a host.
+    pub(super) fn has_own(&self, host: &str) -> bool {
+        let stored = self.stored.entries.borrow();
+        let mut all = stored.values().filter_map(|one| one.value.as_ref());
+        all.any(|one| one.hosts.is_for(host))
+    }
+
     fn unsigned(&self, host: String) -> Option<Identity> {
         let mut made = self.made.lock();
         if let Some(known) = made.get(&host) {

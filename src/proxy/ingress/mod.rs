@@ -3,17 +3,22 @@
 //!
 //! **Owns** the listeners, their certificates, and the current routes.
 
+mod access_log;
 mod acme;
 mod certificates;
 mod challenge;
 mod changes;
 mod connection;
+mod entrance;
 mod follow;
+mod handshake;
 mod owners;
 mod request;
 mod steps;
+mod stream;
 #[cfg(test)]
 mod tests;
+mod udp;
 mod variables;
 
 use std::path::Path;
@@ -26,19 +31,22 @@ use super::balance::Balancer;
 use super::connector::Direct;
 use super::forward::Forwarder;
 pub use super::gate::ConnLimits;
-use super::gate::Gate;
-use super::routes::{Definitions, Entry, Routes};
+use super::routes::{Definitions, Routes};
 use super::sidecar::ingress::{Mesh, MeshOrDirect};
-use tumen_env::tls::{ClientConfig, ServerConfig};
-use tumen_env::{Env, Listener, TaskSet};
+use tumen_env::tls::ClientConfig;
+use tumen_env::{Datagram, Env, Listener, TaskSet};
 use tumen_model::traffic::EntryPoint;
 use tumen_rpc::api::Api;
 
+use access_log::AccessLog;
+pub use access_log::{LogFormat, LogOutput};
 use acme::Acme;
 pub use acme::{AcmeConfig, ExternalAccount, is_public_directory};
 use certificates::Certificates;
 pub use challenge::{Challenge, DnsWebhook};
+pub use entrance::Entrance;
 use follow::Sources;
+use handshake::Handshakes;
 use steps::Steps;
 
 /// What all connections share.
@@ -55,8 +63,8 @@ struct Ingress {
     mesh: Arc<Mesh>,
     steps: Steps,
     certificates: Arc<Certificates>,
-    tls_for_http: Arc<ServerConfig>,
-    tls_for_tcp: Arc<ServerConfig>,
+    handshakes: Handshakes,
+    access_log: Option<Arc<AccessLog>>,
     /// The port to which requests without TLS are redirected.
     https_port: Option<u16>,
     limits: ConnLimits,
@@ -65,13 +73,15 @@ struct Ingress {
 /// The listeners of an ingress, and where it gets certificates.
 #[derive(Default)]
 pub struct Settings {
-    pub listeners: Vec<(EntryPoint, Box<dyn Listener>)>,
+    pub listeners: Vec<(Entrance, Box<dyn Listener>)>,
+    pub sockets: Vec<(Entrance, Box<dyn Datagram>)>,
+    pub access_log: Option<(LogOutput, LogFormat)>,
     pub acme: Option<AcmeConfig>,
     /// Verifies instances that speak HTTPS; `None`: with the authorities that the machine trusts.
     pub backend_tls: Option<ClientConfig>,
     /// What tags call `NAME@file`.
     pub file: watch::Sender<Definitions>,
-    /// Those of each listener.
+    /// Those of each entry point, which has its own trusted proxies.
     pub limits: ConnLimits,
 }
 
@@ -93,9 +103,9 @@ pub async fn run(env: Env, api: Arc<dyn Api>, settings: Settings, tasks: TaskSet
         mesh,
         balancer: Balancer::default(),
         steps: Steps::new(&env),
-        tls_for_http: certificates.config(&[b"h2", b"http/1.1"]),
-        tls_for_tcp: certificates.config(&[]),
-        https_port: https.map(|entry| entry.port),
+        handshakes: Handshakes::new(&certificates),
+        access_log: settings.access_log.map(|log| AccessLog::new(&env, log)),
+        https_port: https.map(|entry| entry.addr.port()),
         limits: settings.limits,
         tasks: tasks.clone(),
         certificates,
@@ -107,24 +117,33 @@ pub async fn run(env: Env, api: Arc<dyn Api>, settings: Settings, tasks: TaskSet
         env: ingress.env.clone(),
         api: ingress.api.clone(),
         file: settings.file.subscribe(),
-        tcp: entries().map(Entry::from).collect(),
-        udp: Vec::new(),
+        tcp: entries().map(Entrance::entry).collect(),
+        udp: settings
+            .sockets
+            .iter()
+            .map(|(one, _)| one.entry())
+            .collect(),
     };
     tasks.spawn_cancellable("ingress routes", sources.follow(ingress.routes.clone()));
-    if entries().any(|entry| entry.name != EntryPoint::HTTP) {
-        ingress.provide_certificates(settings.acme);
+    // An ingress with only port 80 orders no certificates.
+    let has_tls = entries().any(|entry| entry.name != EntryPoint::HTTP || entry.has_tls);
+    ingress.provide_certificates(settings.acme.filter(|_| has_tls));
+    for (entrance, listener) in settings.listeners {
+        let name = format!("ingress port {}", entrance.addr.port());
+        tasks.spawn_cancellable(name, ingress.clone().accept(entrance, listener));
     }
-    for (entry, listener) in settings.listeners {
-        let name = format!("ingress port {}", entry.port);
-        tasks.spawn_cancellable(
-            name,
-            ingress
-                .clone()
-                .accept(Arc::new(Entry::from(&entry)), listener),
-        );
+    for (entrance, socket) in settings.sockets {
+        let name = format!("ingress port {}/udp", entrance.addr.port());
+        tasks.spawn_cancellable(name, ingress.clone().receive(entrance, socket));
     }
-    tasks.token().cancelled().await;
-    tasks.wait_all().await;
+    let serving = async {
+        tasks.token().cancelled().await;
+        tasks.wait_all().await;
+    };
+    match &ingress.access_log {
+        Some(log) => log.write_during(serving).await,
+        None => serving.await,
+    }
 }
 
 impl Ingress {
@@ -137,17 +156,6 @@ impl Ingress {
             let acme = Acme::new(&self.env, &self.api, config, &self.certificates);
             self.tasks
                 .spawn_cancellable("ingress acme", acme.run(self.routes.subscribe()));
-        }
-    }
-
-    async fn accept(self: Arc<Self>, entry: Arc<Entry>, listener: Box<dyn Listener>) {
-        let gate = Gate::new(&self.env, listener, self.limits.clone());
-        loop {
-            let (conn, from) = gate.accept().await;
-            let (ingress, entry) = (self.clone(), entry.clone());
-            self.tasks.spawn("ingress connection", async move {
-                ingress.serve(&entry, conn, from).await;
-            });
         }
     }
 }

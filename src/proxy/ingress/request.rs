@@ -6,11 +6,14 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::{IntoResponse, Redirect};
 use hyper::body::Incoming;
-use hyper::{Request, Response, StatusCode};
+use hyper::header::{CONNECTION, LOCATION};
+use hyper::{Method, Request, Response, StatusCode};
 
+use super::access_log::Record;
+use super::connection::Visit;
 use super::{Ingress, challenge};
 use crate::forward::Inbound;
-use crate::http_server::{self, Client, text};
+use crate::http_server::{self, text};
 use crate::routes::{Entry, Found, Routes};
 use tumen_env::{Conn, timeout};
 use tumen_model::traffic;
@@ -20,24 +23,43 @@ use tumen_model::traffic;
 const HANDOVER_MAX: Duration = Duration::from_secs(2);
 
 impl Ingress {
-    pub(super) async fn serve_http(
-        self: &Arc<Self>,
-        entry: &Arc<Entry>,
-        conn: Conn,
-        client: Client,
-    ) {
-        let respond = |request| self.clone().handle(entry.clone(), request, client);
+    pub(super) async fn serve_http(self: &Arc<Self>, conn: Conn, visit: Arc<Visit>) {
+        let respond = |request| self.clone().respond(visit.clone(), request);
         if let Err(error) = http_server::serve(&self.env, conn, &self.tasks, respond).await {
-            tracing::debug!(target: "ingress", client = %client.addr, %error, "connection failed");
+            tracing::debug!(target: "ingress", client = %visit.client.addr, %error, "connection failed");
+        }
+    }
+
+    async fn respond(
+        self: Arc<Self>,
+        visit: Arc<Visit>,
+        mut request: Request<Incoming>,
+    ) -> Response<Body> {
+        if let Some(secrecy) = visit
+            .secrecy
+            .as_ref()
+            .filter(|one| !one.certificates.is_empty())
+        {
+            request.extensions_mut().insert(secrecy.clone());
+        }
+        let mut record = self
+            .access_log
+            .as_ref()
+            .map(|log| log.begin(&mut request, &visit));
+        let response = self.handle(&visit, request, record.as_deref_mut()).await;
+        match record {
+            Some(record) => record.attach(response),
+            None => response,
         }
     }
 
     async fn handle(
-        self: Arc<Self>,
-        entry: Arc<Entry>,
+        &self,
+        visit: &Visit,
         request: Request<Incoming>,
-        client: Client,
+        record: Option<&mut Record>,
     ) -> Response<Body> {
+        let (entry, client) = (&visit.port.entry, visit.client);
         let mut request = match Inbound::new(request, client, &self.env.clock) {
             Ok(request) => request,
             Err(error) => return error.into_response(),
@@ -49,9 +71,25 @@ impl Ingress {
         {
             return answer.into_response();
         }
+        if let Some(port) = visit.port.config.redirect_port
+            && !client.is_secure
+            && !request.was_secure()
+        {
+            let status = match *request.method() {
+                Method::GET => StatusCode::MOVED_PERMANENTLY,
+                _ => StatusCode::PERMANENT_REDIRECT,
+            };
+            let reason = status.canonical_reason().unwrap_or_default();
+            return (
+                status,
+                [(LOCATION, secure_url(&request, port))],
+                Body::from(reason),
+            )
+                .into_response();
+        }
         let mut routes = self.routes.borrow().clone();
         let found = loop {
-            let found = find(&routes, &entry, &request);
+            let found = find(&routes, entry, &request);
             let Found::Route(route) = &found else {
                 break found;
             };
@@ -63,7 +101,7 @@ impl Ingress {
         };
         let route = match found {
             Found::Route(route) => route,
-            Found::OnlySecure => return self.redirect(&entry, &request),
+            Found::OnlySecure => return self.redirect(entry, &request),
             Found::Refused => {
                 let reason = "a tag for this request is not supported: see the page of services\n";
                 return text(StatusCode::SERVICE_UNAVAILABLE, reason);
@@ -74,6 +112,21 @@ impl Ingress {
             }
             Found::Nothing => return text(StatusCode::NOT_FOUND, "404 page not found\n"),
         };
+        if let Some(record) = record {
+            record.routed(route);
+        }
+        if !self
+            .handshakes
+            .suffices(visit.secrecy.as_deref(), route, entry)
+        {
+            let reason = "this request needs a connection with other TLS options\n";
+            return (
+                StatusCode::MISDIRECTED_REQUEST,
+                [(CONNECTION, "close")],
+                reason,
+            )
+                .into_response();
+        }
         let backend = &route.backend;
         let response = self.steps.respond(route, request, &self.forwarder).await;
         let status = response.status();
@@ -112,25 +165,24 @@ impl Ingress {
         let Some(port) = port else {
             return text(StatusCode::NOT_FOUND, "404 page not found\n");
         };
-        let port = match port {
-            443 => String::new(),
-            port => format!(":{port}"),
-        };
-        let (host, target) = (request.host_name(), request.target());
-        Redirect::permanent(&format!("https://{host}{port}{target}")).into_response()
+        Redirect::permanent(&secure_url(request, port)).into_response()
     }
 }
 
-/// A request that a trusted proxy has decrypted takes a route with TLS, unless the route has options for
-/// the handshake, which the ingress has not seen.
+fn secure_url(request: &Inbound, port: u16) -> String {
+    let port = match port {
+        443 => String::new(),
+        port => format!(":{port}"),
+    };
+    format!("https://{}{port}{}", request.host_name(), request.target())
+}
+
+/// A request that a trusted proxy has decrypted takes a route with TLS.
 fn find<'r>(routes: &'r Routes, entry: &Entry, request: &Inbound) -> Found<'r> {
     let wanted = request.for_rules();
     match routes.find_at(entry, &wanted, request.client.is_secure) {
         Found::OnlySecure if request.was_secure() => {
-            match routes.find_at(routes.secure_twin(entry), &wanted, true) {
-                Found::Route(route) if route.tls_options.is_some() => Found::Nothing,
-                found => found,
-            }
+            routes.find_at(routes.secure_twin(entry), &wanted, true)
         }
         found => found,
     }

@@ -1,9 +1,12 @@
+mod access_log;
 mod connections;
+mod entry_points;
 mod guards;
 mod handover;
 mod instances;
 mod middlewares;
 mod tcp;
+mod tls_options;
 mod wire;
 
 use std::net::SocketAddr;
@@ -51,21 +54,36 @@ impl World {
         Self::start_with(cluster, Settings::default()).await
     }
 
-    async fn start_with(cluster: Arc<FakeServers>, mut settings: Settings) -> Self {
+    async fn start_with(cluster: Arc<FakeServers>, settings: Settings) -> Self {
+        Self::start_at(cluster, settings, Vec::new()).await
+    }
+
+    /// `entrances`: besides the usual ones, or in their place.
+    async fn start_at(
+        cluster: Arc<FakeServers>,
+        mut settings: Settings,
+        mut entrances: Vec<Entrance>,
+    ) -> Self {
         let sim = SimWorld::new(1);
         let env = sim.env("ingress");
         let tasks = TaskSet::new(CancellationToken::new());
         for (name, port) in [("web", 80), ("websecure", 8443), ("db", 5432)] {
-            let listener = env.net.listen(SocketAddr::new(addr(HTTP).ip(), port)).await;
-            let name = name.to_string();
-            settings.listeners.push((
-                EntryPoint {
-                    name,
-                    port,
-                    is_udp: false,
-                },
-                listener.unwrap(),
-            ));
+            if entrances.iter().all(|one| one.name != name) {
+                entrances.push(Entrance {
+                    is_default: name != "db",
+                    trusted_proxies: settings.limits.trusted_proxies.clone(),
+                    ..Entrance::new(name, SocketAddr::new(addr(HTTP).ip(), port))
+                });
+            }
+        }
+        for entrance in entrances {
+            if entrance.is_udp {
+                let socket = env.net.bind_udp(entrance.addr).await.unwrap();
+                settings.sockets.push((entrance, socket));
+            } else {
+                let listener = env.net.listen(entrance.addr).await.unwrap();
+                settings.listeners.push((entrance, listener));
+            }
         }
         let run = run(env.clone(), cluster.clone(), settings, tasks.clone());
         TaskSet::new(CancellationToken::new()).spawn("entry", run);

@@ -14,6 +14,7 @@ use super::options::{OptionError, Options};
 use super::transport::{Transport, TransportError};
 use crate::balance::Targets;
 use crate::instances::works;
+use crate::proxy_protocol;
 use tumen_model::job::connect::MeshService;
 use tumen_model::text::address::join_host_port;
 use tumen_model::{Namespace, ServiceRegistration};
@@ -30,6 +31,8 @@ pub struct Backend {
     pub protocol: Protocol,
     /// Whether instances get the host that the client asked for.
     pub passes_host: bool,
+    /// The header with which instances of a TCP route learn the client.
+    pub proxy_protocol: Option<proxy_protocol::Version>,
     /// The cookie that keeps a client at its instance.
     pub cookie: Option<Cookie>,
     pub transport: Arc<Transport>,
@@ -97,6 +100,7 @@ impl Backend {
             targets,
             protocol: Protocol::Http1,
             passes_host: true,
+            proxy_protocol: None,
             cookie: None,
             transport: Transport::usual(),
             notes: Vec::new(),
@@ -136,6 +140,7 @@ impl Backend {
                 server.protocol
             },
             passes_host: options.take_bool("loadbalancer.passhostheader")? != Some(false),
+            proxy_protocol: None,
             cookie: cookie(&mut options, service, &mut notes)?,
             transport: transport(&mut options, transports)?,
             notes,
@@ -286,6 +291,27 @@ fn without_effect(options: &mut Options) -> Vec<String> {
 fn short_hash(text: &str) -> String {
     let hash = Sha256::digest(text);
     hash[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Removes the option of a TCP service for the PROXY protocol.
+pub(super) fn take_proxy_protocol(
+    options: &mut Options,
+) -> Result<Option<proxy_protocol::Version>, OptionError> {
+    use proxy_protocol::Version::{Binary, Text};
+    let is_on = options.take_bool("loadbalancer.proxyprotocol")? == Some(true);
+    let parse = |text: &str| {
+        [("1", Text), ("2", Binary)]
+            .into_iter()
+            .find(|(name, _)| *name == text)
+    };
+    let named = options.take_with(
+        "loadbalancer.proxyprotocol.version",
+        "neither 1 nor 2",
+        parse,
+    )?;
+    Ok(named
+        .map(|(_, version)| version)
+        .or(is_on.then_some(Binary)))
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use super::error::RouterError;
 use super::labels::{Kind, Protocols};
 use super::options::Options;
 use super::router::{Scope, middlewares};
+use super::tls_options::TlsOptions;
 use super::transport::Transport;
 
 /// The sections of Traefik's dynamic configuration that are read.
@@ -108,6 +109,10 @@ impl Definitions {
         for (name, options) in &self.transports {
             Transport::parse(options.clone())
                 .map_err(|error| invalid(TRANSPORTS, name, error.to_string()))?;
+        }
+        for (name, options) in &self.tls_options {
+            let parsed = TlsOptions::parse(Options::clone(options));
+            parsed.map_err(|error| invalid(TLS_OPTIONS, name, error.to_string()))?;
         }
         for entry in entries {
             let found = middlewares(&entry.middlewares, &Scope::of_file(self, Kind::Http));

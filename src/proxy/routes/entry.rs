@@ -16,6 +16,8 @@ pub struct Entry {
     pub port: u16,
     /// Whether it serves the HTTP routers that name no entry point.
     pub is_default: bool,
+    /// Whether it serves such TCP routers.
+    pub is_tcp_default: bool,
     /// Whether all its HTTP routers have TLS.
     pub is_secure: bool,
     /// Those of the operator's file that act before the ones of each HTTP router.
@@ -54,7 +56,9 @@ impl From<&EntryPoint> for Entry {
         Self {
             name: entry.name.clone(),
             port: entry.port,
-            is_default: [EntryPoint::HTTP, EntryPoint::HTTPS].contains(&entry.name.as_str()),
+            is_default: entry.is_udp
+                || [EntryPoint::HTTP, EntryPoint::HTTPS].contains(&entry.name.as_str()),
+            is_tcp_default: entry.name != EntryPoint::HTTP,
             is_secure: entry.name == EntryPoint::HTTPS,
             middlewares: Vec::new(),
         }

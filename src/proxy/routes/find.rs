@@ -48,7 +48,8 @@ impl Routes {
         let is_guarded = |path| match self.best(entry, &Request { path, ..*request }, is_secure) {
             Ok(others) => others.iter().any(|other| {
                 !equals.iter().any(|own| std::ptr::eq(*own, *other))
-                    && other.middlewares.iter().any(Middleware::is_guard)
+                    && (other.middlewares.iter().any(Middleware::is_guard)
+                        || other.tls_options != route.tls_options)
             }),
             Err(other) => matches!(other, Found::Refused),
         };

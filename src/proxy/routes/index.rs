@@ -164,6 +164,13 @@ impl Index {
         lists.flatten().copied()
     }
 
+    /// The positions of the rules that may match this host, with any path.
+    pub(super) fn any_path(&self, host: &str) -> impl Iterator<Item = usize> {
+        let paths = self.of_host(host);
+        let lists = paths.flat_map(|paths| paths.by_start.values().chain([&paths.any]));
+        lists.flatten().copied()
+    }
+
     fn of_host(&self, host: &str) -> impl Iterator<Item = &Paths> {
         let domains = host.rmatch_indices('.').map(|(dot, _)| &host[dot..]);
         let names = domains.take_while(|domain| domain.len() <= self.domain_max);

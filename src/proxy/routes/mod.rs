@@ -29,6 +29,8 @@ mod table;
 pub mod tcp;
 #[cfg(test)]
 mod tests;
+mod tls_choice;
+pub(crate) mod tls_options;
 mod traefik1;
 pub mod transport;
 pub mod udp;
@@ -165,6 +167,7 @@ impl Routes {
         all.refused_index = Index::new(all.refused.iter().map(|one| &one.keys[..]));
         let foreign = all.foreign_hosts();
         all.problems.extend(foreign);
+        all.problems.extend(all.unusable_tls_options());
         all
     }
 

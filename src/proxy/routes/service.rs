@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
+use super::backend::take_proxy_protocol;
 use super::definitions::Definitions;
 use super::entry::Entry;
 use super::error::RouterError;
@@ -305,7 +306,12 @@ impl Router<'_> {
         let (mut first, mut targets) = (None, Vec::new());
         for Servers { instances, options } in self.servers.as_ref().map_err(Clone::clone)? {
             let instances: Vec<_> = instances.iter().collect();
-            let backend = Backend::new(&instances, options.clone(), &file.transports)?;
+            let mut options = options.clone();
+            let header = (self.kind == Kind::Tcp).then(|| take_proxy_protocol(&mut options));
+            let backend = Backend {
+                proxy_protocol: header.transpose()?.flatten(),
+                ..Backend::new(&instances, options, &file.transports)?
+            };
             targets.extend_from_slice(&backend.targets);
             first.get_or_insert(backend);
         }

@@ -113,12 +113,7 @@ impl TcpRoute {
 
     /// Whether it takes connections to this port of an ingress.
     pub fn is_at(&self, entry: &Entry) -> bool {
-        let is_possible = match entry.name.as_str() {
-            EntryPoint::HTTP => false,
-            EntryPoint::HTTPS => self.tls != TlsMode::None,
-            _ => true,
-        };
-        is_possible && (self.entry_points.is_empty() || entry.is_in(&self.entry_points))
+        self.entry_points.is_empty() && entry.is_tcp_default || entry.is_in(&self.entry_points)
     }
 
     /// Whether its middlewares let a client connect.
@@ -174,7 +169,14 @@ impl Routes {
             (refused.priority >= found.priority || host.is_some() && found.tls == TlsMode::None)
                 && refused.closes(&found.backend, &found.origin, &wanted)
         });
-        (!is_http && !is_refused).then_some(found)
+        // One router would take all sites of all namespaces off port 80.
+        let displaces_http = entry.name == EntryPoint::HTTP
+            && found.tls == TlsMode::None
+            && self
+                .list
+                .iter()
+                .any(|route| route.is_at(entry, false) || route.has_tls);
+        (!is_http && !is_refused && !displaces_http).then_some(found)
     }
 
     /// Whether connections to a port may be routed by their TLS handshake.
@@ -182,6 +184,7 @@ impl Routes {
         let mut routes = self.tcp.iter();
         let mut refused = self.refused.iter().filter(|one| one.kind == Kind::Tcp);
         entry.is_secure
+            || self.list.iter().any(|route| route.is_at(entry, true))
             || refused.any(|one| one.rule.needs_host() && one.is_at(entry))
             || routes.any(|route| route.tls != TlsMode::None && route.is_at(entry))
     }

@@ -292,7 +292,8 @@ fn connections_are_routed_by_port_and_host() {
         ("websecure", 443, Some("own.example"), Some("own.example/")),
         ("websecure", 443, Some("other.example"), Some("rest")),
         ("websecure", 443, Some("web.example"), None),
-        ("websecure", 6379, None, None),
+        ("websecure", 6379, None, Some(":6379")),
+        ("web", 6379, None, None),
     ] {
         let entry = entry(name, port);
         let found = routes.find_tcp(&entry, host, IpAddr::from([10, 0, 0, 9]));

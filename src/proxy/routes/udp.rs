@@ -34,7 +34,7 @@ impl UdpRoute {
 
     /// Whether it takes the datagrams to this UDP entry point.
     pub fn is_at(&self, entry: &Entry) -> bool {
-        self.entry_points.is_empty() || entry.is_in(&self.entry_points)
+        self.entry_points.is_empty() && entry.is_default || entry.is_in(&self.entry_points)
     }
 }
 

@@ -385,7 +385,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     (
         "client.ingress.tcp.*",
         Supported(
-            "A port for TCP routes, with the name that `entrypoints` in tags refer to: `tcp { postgres = 5432 }`.",
+            "A port for TCP routes and for the HTTP routers that name it, with the name that `entrypoints` in tags refer to: `tcp { postgres = 5432 }`.",
         ),
     ),
     (
@@ -393,6 +393,26 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
         Supported(
             "Traefik's dynamic configuration in YAML or TOML, with the middlewares, servers transports and TLS options that tags call `NAME@file`. It is read again when it changes.",
         ),
+    ),
+    (
+        "client.ingress.address",
+        Supported(
+            "The address of all entry points that have only a port. `0.0.0.0` is IPv4 and IPv6. Default `bind_addr`.",
+        ),
+    ),
+    (
+        "client.ingress.entry_point.*",
+        Supported(
+            "An [entry point](../guides/ingress.md#entry-points): `entry_point \"NAME\" { address = \":8080\" }`, with `tls`, `as_default`, `trusted_proxies`, `proxy_protocol`, `redirect_to`, `middlewares` and `udp_timeout`.",
+        ),
+    ),
+    (
+        "client.ingress.access_log.path",
+        Supported("A file that gets a line for each HTTP request. Default: none."),
+    ),
+    (
+        "client.ingress.access_log.format",
+        Supported("`common` or `json`, as in Traefik. Default `common`."),
     ),
     (
         "client.ingress.max_conns",
@@ -407,7 +427,7 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     (
         "client.ingress.trusted_proxies",
         Supported(
-            "The addresses or ranges of load balancers in front of the ingress. Their `X-Forwarded-*` headers are passed on, and they have no limit per address.",
+            "The addresses or ranges of load balancers in front of the ingress. Their `X-Forwarded-*` headers are passed on, and they have no limit per address. Default `http_trusted_proxies`.",
         ),
     ),
     (

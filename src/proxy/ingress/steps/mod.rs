@@ -36,7 +36,6 @@ use tumen_env::Env;
 
 /// The user whom a middleware has recognised, in the extensions of a response.
 #[derive(Clone, Debug)]
-#[allow(dead_code, reason = "for the access log")]
 pub(super) struct User(pub(super) String);
 
 /// A response that a middleware gives in place of the service.
