@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::{IntoResponse, Redirect};
 use hyper::body::Incoming;
-use hyper::header::{CONNECTION, LOCATION};
+use hyper::header::{CONNECTION, HeaderValue, LOCATION, X_CONTENT_TYPE_OPTIONS};
 use hyper::{Method, Request, Response, StatusCode};
 
 use super::access_log::Record;
@@ -110,7 +110,7 @@ impl Ingress {
                 let reason = "a service may read this path as one that is protected\n";
                 return text(StatusCode::BAD_REQUEST, reason);
             }
-            Found::Nothing => return text(StatusCode::NOT_FOUND, "404 page not found\n"),
+            Found::Nothing => return not_found(),
         };
         if let Some(record) = record {
             record.routed(route);
@@ -163,7 +163,7 @@ impl Ingress {
             _ => Some(entry.port),
         };
         let Some(port) = port else {
-            return text(StatusCode::NOT_FOUND, "404 page not found\n");
+            return not_found();
         };
         Redirect::permanent(&secure_url(request, port)).into_response()
     }
@@ -186,4 +186,11 @@ fn find<'r>(routes: &'r Routes, entry: &Entry, request: &Inbound) -> Found<'r> {
         }
         found => found,
     }
+}
+
+fn not_found() -> Response<Body> {
+    let mut response = text(StatusCode::NOT_FOUND, "404 page not found\n");
+    let value = HeaderValue::from_static("nosniff");
+    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, value);
+    response
 }
