@@ -21,4 +21,5 @@ mod operator;
 mod tasks;
 mod testnet;
 mod tls;
+mod traefik;
 mod vault;
