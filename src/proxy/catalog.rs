@@ -223,6 +223,10 @@ pub(super) mod testing {
     impl Api for FakeServers {
         fn read(&self, query: Query) -> BoxFuture<'_, Result<QueryResponse, ApiError>> {
             let is_catalog = matches!(query.read, Read::Catalog(_));
+            let only = match &query.read {
+                Read::Services { namespace } => namespace.clone(),
+                _ => None,
+            };
             let wanted = match query.read {
                 Read::Catalog(_) if self.are_old.load(std::sync::atomic::Ordering::Relaxed) => {
                     let error = ApiError::BadRequest("it runs an older version".to_string());
@@ -252,7 +256,10 @@ pub(super) mod testing {
                         s.namespace == *namespace && s.name.eq_ignore_ascii_case(name)
                     })
                 };
-                let instances = all.into_iter().filter(is_named).collect();
+                let all = all
+                    .into_iter()
+                    .filter(|s| only.as_ref().is_none_or(|only| s.namespace == *only));
+                let instances = all.filter(is_named).collect();
                 Ok(QueryResponse {
                     index,
                     known_leader: true,
