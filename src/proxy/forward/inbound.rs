@@ -28,6 +28,8 @@ pub(crate) struct Inbound {
     /// Whether a middleware may have changed the headers.
     pub(super) is_edited: bool,
     path: NormalPath,
+    /// Whether a middleware has left nothing of the path, which is then sent as `/`.
+    is_emptied: bool,
     /// As the client has written it, with its port; empty if it has named none.
     host: HeaderValue,
     /// The same in small letters, if that differs.
@@ -92,6 +94,7 @@ impl Inbound {
             parts,
             is_edited: false,
             path,
+            is_emptied: false,
             small_host: has_capitals.then(small),
             host,
             peer,
@@ -111,8 +114,23 @@ impl Inbound {
     /// Changes the path, and keeps the query.
     pub(crate) fn set_path(&mut self, path: NormalPath) -> Result<(), PathError> {
         write_path(&mut self.parts.uri, &path)?;
-        self.path = path;
+        (self.path, self.is_emptied) = (path, false);
         Ok(())
+    }
+
+    pub(crate) fn empty_path(&mut self) -> Result<(), PathError> {
+        self.set_path(NormalPath::rewritten("/")?)?;
+        self.is_emptied = true;
+        Ok(())
+    }
+
+    /// What a middleware changes: unlike [`path`](Self::path), it may be empty.
+    pub(crate) fn path_text(&self) -> &str {
+        if self.is_emptied {
+            ""
+        } else {
+            self.path.as_str()
+        }
     }
 
     /// The encoded path and the query.

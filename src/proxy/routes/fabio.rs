@@ -170,7 +170,10 @@ impl Tag {
             .set("loadbalancer.server.scheme".into(), scheme.into());
         self.extras.skips_verification = options.take_bool("tlsskipverify")?.unwrap_or(false);
         if let Some(prefix) = options.take("strip") {
-            self.extras.add(&[("stripprefix.prefixes[0]", &prefix)]);
+            self.extras.add(&[
+                ("stripprefix.prefixes[0]", &prefix),
+                ("stripprefix.forceslash", "true"),
+            ]);
         }
         if let Some(prefix) = options.take("prepend") {
             self.extras.add(&[("addprefix.prefix", &prefix)]);

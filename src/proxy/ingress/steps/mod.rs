@@ -154,7 +154,9 @@ impl Steps {
         let place = Place::new(&route.backend, &route.name, position);
         let middleware = &route.middlewares[position];
         match middleware {
-            Middleware::StripPrefix(_) | Middleware::StripPrefixRegex(_) => {
+            Middleware::StripPrefix(_)
+            | Middleware::StripPrefixToSlash(_)
+            | Middleware::StripPrefixRegex(_) => {
                 path::strip(middleware, request)?;
             }
             Middleware::AddPrefix(prefix) => path::prepend(prefix, request)?,

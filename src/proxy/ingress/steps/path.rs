@@ -6,7 +6,7 @@ use hyper::header::{HeaderName, HeaderValue};
 use super::Own;
 use crate::forward::{Inbound, remove_alike};
 use crate::routes::middleware::{Middleware, Rewrite};
-use crate::routes::path::{NormalPath, PathError};
+use crate::routes::path::{NormalPath, PathError, encode};
 
 const PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 const REPLACED: HeaderName = HeaderName::from_static("x-replaced-path");
@@ -19,18 +19,25 @@ impl From<PathError> for Own {
 
 pub(super) fn strip(middleware: &Middleware, request: &mut Inbound) -> Result<(), PathError> {
     let found = middleware.stripped(request.path());
-    let Some(prefix) = found.filter(|prefix| !prefix.is_empty()) else {
+    let Some(prefix) = found.filter(|prefix| !prefix.is_empty() && !request.path_text().is_empty())
+    else {
         return Ok(());
     };
-    let rest = NormalPath::rewritten(&request.path().as_str()[prefix.len()..])?;
+    let rest = &request.path_text()[prefix.len()..];
+    let empties = rest.is_empty() && !matches!(middleware, Middleware::StripPrefixToSlash(_));
+    let rest = NormalPath::rewritten(rest)?;
     if let Ok(prefix) = HeaderValue::try_from(prefix) {
         request.headers_mut().append(PREFIX, prefix);
     }
-    request.set_path(rest)
+    if empties {
+        request.empty_path()
+    } else {
+        request.set_path(rest)
+    }
 }
 
 pub(super) fn prepend(prefix: &str, request: &mut Inbound) -> Result<(), PathError> {
-    let new = format!("{prefix}{}", request.path().as_str());
+    let new = format!("{prefix}{}", request.path_text());
     request.set_path(NormalPath::rewritten(&new)?)
 }
 
@@ -43,7 +50,7 @@ pub(super) fn replace(
     if !std::mem::replace(is_replaced, true) {
         remove_alike(request.headers_mut(), &REPLACED);
     }
-    if let Ok(old) = HeaderValue::try_from(request.path().encoded()) {
+    if let Ok(old) = HeaderValue::try_from(encode(request.path_text())) {
         request.headers_mut().append(REPLACED, old);
     }
     request.set_path(NormalPath::rewritten(new)?)
@@ -54,6 +61,6 @@ pub(super) fn rewrite(
     request: &mut Inbound,
     is_replaced: &mut bool,
 ) -> Result<(), PathError> {
-    let new = rewrite.apply(request.path().as_str())?;
+    let new = rewrite.apply(request.path_text())?;
     new.map_or(Ok(()), |new| replace(&new, request, is_replaced))
 }

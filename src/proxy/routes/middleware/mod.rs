@@ -37,6 +37,8 @@ use tumen_model::text::address::IpRange;
 #[derive(Clone, Debug)]
 pub enum Middleware {
     StripPrefix(Vec<String>),
+    /// The same, but later middlewares see `/` if nothing is left: `forceslash`.
+    StripPrefixToSlash(Vec<String>),
     StripPrefixRegex(Vec<Regex>),
     AddPrefix(String),
     ReplacePath(String),
@@ -121,7 +123,7 @@ impl Middleware {
     pub(crate) fn stripped<'p>(&self, path: &'p NormalPath) -> Option<&'p str> {
         let path = path.as_str();
         match self {
-            Self::StripPrefix(prefixes) => {
+            Self::StripPrefix(prefixes) | Self::StripPrefixToSlash(prefixes) => {
                 let found = prefixes.iter().find(|prefix| path.starts_with(*prefix));
                 found.map(|prefix| &path[..prefix.len()])
             }
@@ -156,10 +158,12 @@ impl Middleware {
     fn of_type(kind: &str, options: &mut Options) -> Parsed<Self> {
         Ok(match kind {
             "stripprefix" => {
-                // Traefik 2 can keep a slash; no service needs the difference.
-                options.take("forceslash");
                 let prefixes = options.take_list("prefixes");
-                Self::StripPrefix(prefixes.iter().map(|prefix| spelling(prefix)).collect())
+                let prefixes = prefixes.iter().map(|prefix| spelling(prefix)).collect();
+                match options.take_bool("forceslash")? {
+                    Some(true) => Self::StripPrefixToSlash(prefixes),
+                    _ => Self::StripPrefix(prefixes),
+                }
             }
             "stripprefixregex" => Self::StripPrefixRegex(regexes(options, "regex")?),
             "addprefix" => Self::AddPrefix(options.take_required("prefix")?),
