@@ -36,6 +36,8 @@ pub(crate) enum Failure {
 pub(crate) struct Unanswered {
     /// Whether an instance may have seen the request.
     pub(crate) was_sent: bool,
+    /// Whether that does no harm.
+    pub(crate) is_repeatable: bool,
 }
 
 impl Failure {

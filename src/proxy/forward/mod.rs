@@ -158,7 +158,10 @@ impl Forwarder {
             }
         }
         match last {
-            Some(failure) => failure.response(Unanswered { was_sent: sent > 0 }),
+            Some(failure) => failure.response(Unanswered {
+                was_sent: sent > 0,
+                is_repeatable: request.is_repeatable(),
+            }),
             None => text(StatusCode::SERVICE_UNAVAILABLE, "no available server\n"),
         }
     }

@@ -98,7 +98,7 @@ impl Sources {
         for problem in problems.difference(before) {
             tracing::warn!(
                 target: "ingress", service = %problem.service, namespace = %problem.namespace,
-                reason = %problem.reason, "a tag of a service has no effect"
+                reason = %problem.reason, "the tags of a service have a problem"
             );
         }
         problems

@@ -12,14 +12,14 @@ use hyper::{Method, Request, Response, StatusCode};
 use super::access_log::Record;
 use super::connection::Visit;
 use super::{Ingress, challenge};
-use crate::forward::Inbound;
+use crate::forward::{Inbound, Unanswered};
 use crate::http_server::{self, text};
-use crate::routes::{Entry, Found, Routes};
+use crate::routes::{Entry, Found, Route, Routes};
 use tumen_env::{Conn, timeout};
 use tumen_model::traffic;
 
 /// For this long after a route has lost its last instance, its requests wait for another one: when a
-/// canary is promoted, the old instance may leave before the new one has its tags.
+/// canary is promoted, the old instance may end before the new one has its tags.
 const HANDOVER_MAX: Duration = Duration::from_secs(2);
 
 impl Ingress {
@@ -59,7 +59,7 @@ impl Ingress {
         request: Request<Incoming>,
         record: Option<&mut Record>,
     ) -> Response<Body> {
-        let (entry, client) = (&visit.port.entry, visit.client);
+        let client = visit.client;
         let mut request = match Inbound::new(request, client, &self.env.clock) {
             Ok(request) => request,
             Err(error) => return error.into_response(),
@@ -87,18 +87,56 @@ impl Ingress {
             )
                 .into_response();
         }
-        let mut routes = self.routes.borrow().clone();
-        let found = loop {
-            let found = find(&routes, entry, &request);
-            let Found::Route(route) = &found else {
-                break found;
+        self.route(visit, request, record).await
+    }
+
+    /// Responds by the route of a request, or by the one that takes over from it.
+    async fn route(
+        &self,
+        visit: &Visit,
+        mut request: Inbound,
+        mut record: Option<&mut Record>,
+    ) -> Response<Body> {
+        let mut failed_at = None;
+        loop {
+            let routes = self.routes.borrow().clone();
+            let found = find(&routes, &visit.port.entry, &request);
+            let route = match found {
+                Found::Route(route) => Some(route),
+                _ => None,
             };
-            match route.absent_since() {
-                Some(since) if self.wait_for_change(&routes, since + HANDOVER_MAX).await => {}
-                _ => break found,
+            if let Some(since) = route.and_then(Route::vacant_since)
+                && self.wait_for_change(&routes, since + HANDOVER_MAX).await
+            {
+                continue;
             }
-            routes = self.routes.borrow().clone();
-        };
+            let copy = route
+                .is_some_and(Route::has_successors)
+                .then(|| request.clone());
+            let response = self
+                .follow(visit, found, request, record.as_deref_mut())
+                .await;
+            let unanswered = response.extensions().get::<Unanswered>();
+            let may_repeat = unanswered.is_some_and(|one| !one.was_sent || one.is_repeatable);
+            let Some(copy) = copy.filter(|copy| may_repeat && copy.is_whole()) else {
+                return self.counted(route, response);
+            };
+            let since = *failed_at.get_or_insert_with(|| self.env.clock.now());
+            if !self.wait_for_change(&routes, since + HANDOVER_MAX).await {
+                return self.counted(route, response);
+            }
+            request = copy;
+        }
+    }
+
+    async fn follow(
+        &self,
+        visit: &Visit,
+        found: Found<'_>,
+        request: Inbound,
+        record: Option<&mut Record>,
+    ) -> Response<Body> {
+        let entry = &visit.port.entry;
         let route = match found {
             Found::Route(route) => route,
             Found::OnlySecure => return self.redirect(entry, &request),
@@ -127,9 +165,12 @@ impl Ingress {
             )
                 .into_response();
         }
-        let backend = &route.backend;
-        let response = self.steps.respond(route, request, &self.forwarder).await;
-        let status = response.status();
+        self.steps.respond(route, request, &self.forwarder).await
+    }
+
+    fn counted(&self, route: Option<&Route>, response: Response<Body>) -> Response<Body> {
+        let Some(route) = route else { return response };
+        let (backend, status) = (&route.backend, response.status());
         let labels = [
             ("service", backend.service.as_str()),
             ("namespace", backend.namespace.as_str()),

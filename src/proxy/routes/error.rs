@@ -17,6 +17,10 @@ pub(super) enum RouterError {
     Incomplete,
     #[error("there is no middleware {0}")]
     NoMiddleware(String),
+    #[error("no tags have the middleware {0}: the operator's is {0}@file")]
+    OnlyInFile(String),
+    #[error("the tags of several services define the middleware {0} differently")]
+    Disputed(String),
     #[error("middleware {name}: {reason}")]
     Middleware {
         name: String,

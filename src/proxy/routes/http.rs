@@ -120,9 +120,14 @@ impl Route {
             && (is_default || entry.is_in(&self.entry_points))
     }
 
-    /// Since when no instance asks for it any more.
-    pub(crate) fn absent_since(&self) -> Option<tokio::time::Instant> {
-        self.origin.absent_since
+    /// When it lost its last instance that worked, if it has none.
+    pub(crate) fn vacant_since(&self) -> Option<tokio::time::Instant> {
+        self.origin.absent_since.or(self.origin.idle_since)
+    }
+
+    /// Whether other instances of its service may take its requests over at any moment.
+    pub(crate) fn has_successors(&self) -> bool {
+        self.origin.has_successors
     }
 }
 

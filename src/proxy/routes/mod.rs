@@ -51,6 +51,7 @@ pub use entry::Entry;
 pub use find::Found;
 pub use http::Route;
 use index::Index;
+use labels::Kind;
 pub use options::OptionError;
 pub(crate) use options::Options;
 use refused::Refused;
@@ -171,32 +172,68 @@ impl Routes {
         all
     }
 
-    /// A problem for each router that is at none of these entry points, of TCP and of UDP.
+    /// A problem for each router that names other entry points than these of TCP and of UDP, or is at
+    /// none of them.
     pub fn without_entry_point(&self, tcp: &[Entry], udp: &[Entry]) -> BTreeSet<Problem> {
-        let problem = |kind, name: &String, names: &[String], backend: &Backend| {
-            let reason = match names {
-                [] => "the ingress has no entry point for it".to_string(),
-                names => format!("the ingress has no entry point {}", names.join(" or ")),
+        let mut problems = BTreeSet::new();
+        let mut check =
+            |kind: Kind, name, named: &[String], backend, is_at: &dyn Fn(&Entry) -> bool| {
+                let (entries, protocol) = if kind == Kind::Udp {
+                    (udp, "UDP")
+                } else {
+                    (tcp, "TCP")
+                };
+                let is_served = entries.iter().any(is_at);
+                // Many ingresses have only one of the standard two.
+                let is_spared = |one: &String| {
+                    is_served && [EntryPoint::HTTP, EntryPoint::HTTPS].contains(&one.as_str())
+                };
+                let exists = |one: &String| {
+                    entries
+                        .iter()
+                        .any(|entry| entry.is_in(std::slice::from_ref(one)))
+                };
+                let unknown = named.iter().filter(|one| !is_spared(one) && !exists(one));
+                let what = match unknown.cloned().collect::<Vec<_>>().join(" or ") {
+                    none if none.is_empty() && is_served => return,
+                    none if none.is_empty() => "for it".to_string(),
+                    names => names,
+                };
+                let reason = format!(
+                    "{} {name}: the ingress has no {protocol} entry point {what}",
+                    kind.router()
+                );
+                problems.insert(Problem::of(backend, reason));
             };
-            Problem::of(backend, format!("{kind} {name}: {reason}"))
-        };
-        let serves = |route: &Route, entry| route.is_at(entry, false) || route.is_at(entry, true);
-        let http = self
-            .list
-            .iter()
-            .filter(|r| !tcp.iter().any(|entry| serves(r, entry)));
-        let http = http.map(|r| problem("router", &r.name, &r.entry_points, &r.backend));
-        let streams = self
-            .tcp
-            .iter()
-            .filter(|r| !tcp.iter().any(|entry| r.is_at(entry)));
-        let streams = streams.map(|r| problem("TCP router", &r.name, &r.entry_points, &r.backend));
-        let others = self
-            .udp
-            .iter()
-            .filter(|r| !udp.iter().any(|entry| r.is_at(entry)));
-        let others = others.map(|r| problem("UDP router", &r.name, &r.entry_points, &r.backend));
-        http.chain(streams).chain(others).collect()
+        for route in &self.list {
+            let is_at = |entry: &Entry| route.is_at(entry, false) || route.is_at(entry, true);
+            check(
+                Kind::Http,
+                &route.name,
+                &route.entry_points,
+                &*route.backend,
+                &is_at,
+            );
+        }
+        for route in &self.tcp {
+            check(
+                Kind::Tcp,
+                &route.name,
+                &route.entry_points,
+                &route.backend,
+                &|at| route.is_at(at),
+            );
+        }
+        for route in &self.udp {
+            check(
+                Kind::Udp,
+                &route.name,
+                &route.entry_points,
+                &route.backend,
+                &|at| route.is_at(at),
+            );
+        }
+        problems
     }
 
     /// Tells which backends may get what is sent to a host.

@@ -33,7 +33,8 @@ impl<'a> Name<'a> {
     }
 }
 
-type FindInTags<'a> = &'a dyn Fn(&str) -> Option<Options>;
+/// Gives each different definition of a name.
+type FindInTags<'a> = &'a dyn Fn(&str) -> Vec<Options>;
 
 /// Where the middlewares of one protocol are found.
 #[derive(Clone, Copy)]
@@ -57,9 +58,17 @@ impl<'a> Scope<'a> {
     fn find<'n>(&self, name: &'n str) -> Result<(&'n str, Options, Self), RouterError> {
         match (Name::parse(name)?, self.tags) {
             (Name::Near(name) | Name::Tags(name), Some(find)) => {
-                let options = find(&name.to_ascii_lowercase());
-                let options = options.ok_or_else(|| RouterError::NoMiddleware(name.to_string()))?;
-                Ok((name, options, *self))
+                let small = name.to_ascii_lowercase();
+                let mut found = find(&small);
+                let error = match (found.pop(), found.is_empty()) {
+                    (Some(only), true) => return Ok((name, only, *self)),
+                    (Some(_), false) => RouterError::Disputed,
+                    _ if self.file.middlewares[self.kind].contains_key(&small) => {
+                        RouterError::OnlyInFile
+                    }
+                    _ => RouterError::NoMiddleware,
+                };
+                Err(error(name.to_string()))
             }
             (Name::Tags(_), None) => Err(RouterError::NoMiddleware(name.to_string())),
             (Name::Near(name) | Name::File(name), _) => {

@@ -21,6 +21,7 @@ use super::tcp::TcpRoute;
 use super::udp::UdpRoute;
 use super::variant::{Destination, Servers, Variant};
 use super::{Backend, Problem, Route, fabio};
+use crate::instances::works;
 use tumen_model::ServiceRegistration;
 
 /// The options of a service in which instances may differ that take turns at one route.
@@ -35,7 +36,20 @@ pub(super) struct Origin {
     pub(super) absent_since: Option<Instant>,
     /// Whether none of their instances works.
     pub(super) is_idle: bool,
+    /// Since when no instance of its service works.
+    pub(super) idle_since: Option<Instant>,
+    /// Whether instances of its service work that it does not lead to, such as canaries.
+    pub(super) has_successors: bool,
     pub(super) keys: Vec<Key>,
+}
+
+/// How a whole service is doing.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Health {
+    /// How many instances work, with any tags.
+    pub(super) working: usize,
+    /// When the last one stopped working, if none does.
+    pub(super) idle_since: Option<Instant>,
 }
 
 /// A router with the instances that ask for it.
@@ -48,6 +62,7 @@ pub(super) struct Router<'a> {
     pub(super) fabio: Option<fabio::Extras>,
     /// Those that have it, with their positions.
     variants: Vec<(usize, &'a Variant)>,
+    health: Health,
     /// Where it leads.
     servers: Result<Vec<Servers>, RouterError>,
 }
@@ -61,7 +76,7 @@ pub(super) struct ServiceRoutes {
     pub(super) refused: Vec<Arc<Refused>>,
     pub(super) problems: Vec<Problem>,
     /// What it has looked for in the tags of other services, with what it found.
-    middlewares: BTreeMap<(Kind, String), Option<Options>>,
+    middlewares: BTreeMap<(Kind, String), Vec<Options>>,
     services: BTreeMap<(Kind, String), Vec<Servers>>,
 }
 
@@ -71,13 +86,13 @@ pub(super) struct Context<'a> {
     pub(super) file: &'a Definitions,
     pub(super) entries: &'a [Entry],
     /// They find a name in the tags of the namespace.
-    pub(super) middleware: &'a dyn Fn(Kind, &str) -> Option<Options>,
+    pub(super) middleware: &'a dyn Fn(Kind, &str) -> Vec<Options>,
     pub(super) service: &'a dyn Fn(Kind, &str) -> Vec<Servers>,
 }
 
 impl ServiceRoutes {
     /// `variants`: not empty; the newest first.
-    pub(super) fn new(variants: &[Variant], context: Context<'_>) -> Self {
+    pub(super) fn new(variants: &[Variant], health: Health, context: Context<'_>) -> Self {
         let (mut routes, mut reasons) = (Self::default(), Vec::new());
         let borrowed = RefCell::new(BTreeMap::new());
         let mut others = |kind, name: &str| {
@@ -86,10 +101,10 @@ impl ServiceRoutes {
                 .or_insert_with(|| (context.service)(kind, name))
                 .clone()
         };
-        for router in routers(variants, &mut others, &mut reasons) {
+        for router in routers(variants, health, &mut others, &mut reasons) {
             let find = |name: &str| {
                 let own = router.labels.objects[router.kind].middlewares.get(name);
-                own.cloned().or_else(|| {
+                own.map(|own| vec![own.clone()]).unwrap_or_else(|| {
                     let found = (context.middleware)(router.kind, name);
                     let key = (router.kind, name.to_string());
                     borrowed.borrow_mut().insert(key, found.clone());
@@ -167,6 +182,7 @@ impl ServiceRoutes {
 /// The routers of all variants, each once. What has no effect is added to `reasons`.
 fn routers<'a>(
     variants: &'a [Variant],
+    health: Health,
     others: &mut dyn FnMut(Kind, &str) -> Vec<Servers>,
     reasons: &mut Vec<String>,
 ) -> Vec<Router<'a>> {
@@ -194,6 +210,7 @@ fn routers<'a>(
                 labels,
                 fabio: tag.fabio,
                 variants: Vec::new(),
+                health,
                 servers: Ok(Vec::new()),
             });
             router.variants.push((position, variant));
@@ -228,7 +245,16 @@ pub(super) struct Tagged {
 
 fn tagged(variant: &Variant, notes: &mut Vec<String>) -> Vec<Tagged> {
     let mut all = Vec::new();
+    let http = &variant.labels.objects[Kind::Http].routers;
+    let has_rule = |router: &Options| router.clone().take("rule").is_some();
+    let some_have_rules = http.values().any(has_rule);
     for (kind, name, mut options) in variant.routers() {
+        // Its name may be misspelled, and its middlewares meant for another one.
+        if kind == Kind::Http && some_have_rules && !has_rule(&options) {
+            notes.push(format!(
+                "router {name}: it has no rule, so its host is the name of the service"
+            ));
+        }
         if !options.take_all("observability.").is_empty() {
             notes.push(format!("router {name}: observability has no effect"));
         }
@@ -293,10 +319,13 @@ impl Router<'_> {
     pub(super) fn origin(&self) -> Origin {
         let since = self.variants.iter().map(|(_, one)| one.absent_since);
         let since: Option<Vec<_>> = since.collect();
+        let working = self.instances().filter(|one| works(one)).count();
         Origin {
             variants: self.variants.iter().map(|(at, _)| *at).collect(),
             absent_since: since.into_iter().flatten().max(),
-            is_idle: !self.instances().any(crate::instances::works),
+            is_idle: working == 0,
+            idle_since: self.health.idle_since.filter(|_| working == 0),
+            has_successors: working < self.health.working,
             keys: Vec::new(),
         }
     }

@@ -13,9 +13,10 @@ use super::definitions::Definitions;
 use super::entry::Entry;
 use super::labels::{Kind, Labels};
 use super::options::Options;
-use super::service::{Context, ServiceRoutes};
+use super::service::{Context, Health, ServiceRoutes};
 use super::variant::{Servers, Variant};
 use super::{Routes, fabio};
+use crate::instances::works;
 use tumen_model::ingress_hosts::HostOwners;
 use tumen_model::service::ServiceHealth;
 use tumen_model::{JobKey, Namespace, ServiceRegistration};
@@ -39,6 +40,7 @@ struct Service {
     instances: Vec<ServiceRegistration>,
     /// The newest first, and those that are absent last.
     variants: Vec<Variant>,
+    health: Health,
     /// `None`: they are outdated.
     routes: Option<ServiceRoutes>,
 }
@@ -155,14 +157,19 @@ impl RouteTable {
             let context = Context {
                 file: &self.file,
                 entries: &self.entries,
-                middleware: &|kind, name| middlewares.get(&key(kind, name)).cloned(),
+                middleware: &|kind, name| {
+                    middlewares
+                        .get(&key(kind, name))
+                        .cloned()
+                        .unwrap_or_default()
+                },
                 service: &|kind, name| services.get(&key(kind, name)).cloned().unwrap_or_default(),
             };
             let is_current = service
                 .routes
                 .as_ref()
                 .is_some_and(|of| of.is_current(context));
-            (!is_current).then(|| ServiceRoutes::new(&service.variants, context))
+            (!is_current).then(|| ServiceRoutes::new(&service.variants, service.health, context))
         };
         self.services.iter().map(anew).collect()
     }
@@ -186,27 +193,34 @@ impl RouteTable {
         shared
     }
 
-    /// The middlewares in the tags of each namespace. The newest instance of a service counts.
-    fn shared_middlewares(&self) -> BTreeMap<(Namespace, Kind, String), Options> {
-        let services = self.services.iter();
-        let variants = services.flat_map(|((namespace, _), service)| {
-            service
+    /// The different definitions of each middleware in the tags of a namespace. The newest instance of
+    /// a service speaks for it, and an absent one only if no other does.
+    fn shared_middlewares(&self) -> BTreeMap<(Namespace, Kind, String), Vec<Options>> {
+        let [mut present, mut absent] = [BTreeMap::new(), BTreeMap::new()];
+        for ((namespace, _), service) in &self.services {
+            let mut seen = BTreeSet::new();
+            for (variant, kind) in service
                 .variants
                 .iter()
-                .rev()
-                .map(move |one| (namespace, one))
-        });
-        let (absent, present): (Vec<_>, _) =
-            variants.partition(|(_, one)| one.absent_since.is_some());
-        let mut shared = BTreeMap::new();
-        for (namespace, variant) in absent.into_iter().chain(present) {
-            for kind in Kind::ALL {
-                for (name, options) in &variant.labels.objects[kind].middlewares {
-                    shared.insert((namespace.clone(), kind, name.clone()), options.clone());
+                .flat_map(|one| Kind::ALL.map(|kind| (one, kind)))
+            {
+                let shared = if variant.absent_since.is_some() {
+                    &mut absent
+                } else {
+                    &mut present
+                };
+                let defined = variant.labels.objects[kind].middlewares.iter();
+                for (name, options) in defined.filter(|(name, _)| seen.insert((kind, *name))) {
+                    let key = (namespace.clone(), kind, name.clone());
+                    let all: &mut Vec<_> = shared.entry(key).or_default();
+                    if !all.contains(options) {
+                        all.push(options.clone());
+                    }
                 }
             }
         }
-        shared
+        absent.append(&mut present);
+        absent
     }
 }
 
@@ -226,6 +240,16 @@ impl Service {
         }
         self.instances = instances.into_iter().cloned().collect();
         self.routes = None;
+        let working = self.instances.iter().filter(|one| works(one)).count();
+        let since = if self.health.working > 0 {
+            now
+        } else {
+            self.health.idle_since
+        };
+        self.health = Health {
+            working,
+            idle_since: since.filter(|_| working == 0),
+        };
         let mut before = std::mem::take(&mut self.variants);
         let mut positions = BTreeMap::new();
         for instance in &self.instances {

@@ -69,18 +69,18 @@ impl TcpRoute {
             (None, false) => TlsMode::None,
         };
         let entry_points = take_entry_points(&mut options);
-        if mode == TlsMode::None && rule.needs_host() {
-            return Err(RouterError::HostWithoutTls);
-        }
-        if entry_points.is_empty() && !rule.needs_host() {
-            return Err(RouterError::NoEntryPoints);
-        }
         let priority = take_priority(&mut options, &text)?;
         let middlewares = match &router.fabio {
             Some(extras) => extras.middlewares()?,
             None => middlewares(&options.take_list("middlewares"), scope)?,
         };
         options.finish()?;
+        if mode == TlsMode::None && rule.needs_host() {
+            return Err(RouterError::HostWithoutTls);
+        }
+        if entry_points.is_empty() && !rule.needs_host() {
+            return Err(RouterError::NoEntryPoints);
+        }
         let (mut allow_lists, mut connections_max) = (Vec::new(), Vec::new());
         for middleware in middlewares {
             match middleware {

@@ -24,8 +24,11 @@ impl Routes {
             let fits = |route: &&Route| serves(&route.backend) && has_host(&route.rule, host);
             routes.extend(possible.filter(is_here).filter(fits));
         }
-        if routes.iter().any(|route| route.absent_since().is_none()) {
-            routes.retain(|route| route.absent_since().is_none());
+        if routes
+            .iter()
+            .any(|route| route.origin.absent_since.is_none())
+        {
+            routes.retain(|route| route.origin.absent_since.is_none());
         }
         let mut all = routes.into_iter().map(|route| route.tls_options.as_ref());
         let agreed = all.next().filter(|first| all.all(|other| other == *first));
@@ -45,7 +48,10 @@ impl Routes {
                 hosts.find(|host| entries().any(|at| self.tls_options_for(at, host) != *own))?;
             Some(format!("the routers for {host} differ in tls.options"))
         };
-        let present = self.list.iter().filter(|one| one.absent_since().is_none());
+        let present = self
+            .list
+            .iter()
+            .filter(|one| one.origin.absent_since.is_none());
         let special = present.filter(|route| route.tls_options != self.default_tls_options);
         let problem = |route: &Arc<Route>| {
             let reason = format!("router {}: {}", route.name, reason(route)?);

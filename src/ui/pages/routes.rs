@@ -27,7 +27,7 @@ const ROUTES: [Column; 7] = [
     number("Requests"),
     number("Errors"),
 ];
-const PROBLEMS: [Column; 2] = [text("Service"), text("Why a tag has no effect")];
+const PROBLEMS: [Column; 2] = [text("Service"), text("What is wrong with its tags")];
 
 /// An HTTP, TCP or UDP route.
 struct Row<'a> {

@@ -46,3 +46,33 @@ async fn only_a_trusted_proxy_can_say_that_a_request_had_tls() {
         assert_eq!(&response[9..12], status, "{response}");
     }
 }
+
+/// The catalog still has the old instance, whose port is closed.
+#[tokio::test(start_paused = true)]
+async fn a_request_that_no_old_instance_takes_goes_to_the_promoted_canary() {
+    let canary = tagged("10.0.0.2", &[]);
+    let world = World::start(vec![tagged("10.0.0.1", &[SHOP]), canary]).await;
+    world.serve("10.0.0.2").await;
+    let promote = async {
+        world.env.clock.sleep(Duration::from_millis(500)).await;
+        world.cluster.set(vec![tagged("10.0.0.2", &[SHOP])]);
+    };
+    let (response, ()) = tokio::join!(world.get("/", ""), promote);
+    assert!(response.contains("from 10.0.0.2"), "{response}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_waits_until_the_only_instance_is_healthy_again() {
+    let world = World::start(vec![tagged("10.0.0.1", &[SHOP])]).await;
+    world.serve("10.0.0.1").await;
+    let mut restarting = tagged("10.0.0.1", &[SHOP]);
+    restarting.health = tumen_model::service::ServiceHealth::Critical;
+    world.cluster.set(vec![restarting]);
+    world.env.clock.sleep(Duration::from_millis(1)).await;
+    let recover = async {
+        world.env.clock.sleep(Duration::from_millis(1500)).await;
+        world.cluster.set(vec![tagged("10.0.0.1", &[SHOP])]);
+    };
+    let (response, ()) = tokio::join!(world.get("/", ""), recover);
+    assert!(response.contains("from 10.0.0.1"), "{response}");
+}

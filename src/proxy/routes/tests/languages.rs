@@ -61,7 +61,7 @@ fn a_router_is_only_at_its_entry_points() {
         );
     }
     let problems = routes.without_entry_point(&[Entry::standard(false)], &[]);
-    let reason = |name| format!("router {name}: the ingress has no entry point lan");
+    let reason = |name| format!("router {name}: the ingress has no TCP entry point lan");
     let reasons: Vec<_> = problems.into_iter().map(|one| one.reason).collect();
     assert_eq!(reasons, ["safe", "wiki"].map(reason));
 }
@@ -174,7 +174,7 @@ fn fabio_orders_routes_by_host_and_then_by_path() {
         ("https://eu.shop.example/", "*.shop.example/"),
         (
             "https://api.shop.example/v2",
-            "api.shop.example/v2 IpAllowList StripPrefix AddPrefix",
+            "api.shop.example/v2 IpAllowList StripPrefixToSlash AddPrefix",
         ),
         (
             "http://api.shop.example/v2",
@@ -183,5 +183,62 @@ fn fabio_orders_routes_by_host_and_then_by_path() {
         ("http://api.shop.example:9999/", "api.shop.example:9999/"),
     ] {
         assert_eq!(with_found(&routes, None, url, steps), expected, "{url}");
+    }
+}
+
+/// Threat: unknown-guard
+#[test]
+fn a_middleware_that_services_define_differently_is_not_borrowed() {
+    let list = |name, range: &str| {
+        let tag = format!("traefik.http.middlewares.lan.ipallowlist.sourcerange={range}");
+        tagged(name, "10.0.0.2", &[&tag])
+    };
+    let user = tagged(
+        "web",
+        "10.0.0.1",
+        &["traefik.http.routers.web.middlewares=lan"],
+    );
+    for (range, expected) in [
+        ("10.0.0.0/8", "web:10.0.0.1:8080"),
+        ("0.0.0.0/0", "refused"),
+    ] {
+        let routes = Routes::new(&[user.clone(), list("a", "10.0.0.0/8"), list("b", range)]);
+        assert_eq!(find(&routes, "http://web/"), expected);
+    }
+}
+
+#[test]
+fn likely_slips_are_named() {
+    let file = ["http.middlewares.small.compress=true"];
+    for (tag, reason) in [
+        (
+            "http.routers.a.middlewares=small",
+            "router a: no tags have the middleware small: the operator's is small@file",
+        ),
+        (
+            "http.routers.aa.middlewares=small@file",
+            "router aa: it has no rule, so its host is the name of the service",
+        ),
+        (
+            "http.routers.a.entrypoints=web,lann",
+            "router a: the ingress has no TCP entry point lann",
+        ),
+        (
+            "udp.routers.b.entrypoints=web",
+            "UDP router b: the ingress has no UDP entry point web",
+        ),
+    ] {
+        let tags = [
+            "traefik.http.routers.a.rule=Host(`a`)",
+            &format!("traefik.{tag}"),
+        ];
+        let routes = routes_with(Vec::new(), &file, &tags);
+        let unserved = routes.without_entry_point(&[Entry::standard(false)], &[]);
+        let reasons = routes
+            .problems
+            .iter()
+            .chain(&unserved)
+            .map(|one| &one.reason);
+        assert_eq!(reasons.collect::<Vec<_>>(), [reason]);
     }
 }
