@@ -58,6 +58,11 @@ pub fn validate(paths: &[String]) -> u8 {
             return 1;
         }
     }
+    if let Err(error) = crate::ingress_file::validate(&settings) {
+        print_error(&tumen_model::error_chain(&error));
+        print_error("Configuration is invalid");
+        return 1;
+    }
     match Config::check(&settings) {
         Ok(warnings) => {
             for warning in &warnings {

@@ -41,14 +41,17 @@ pub(super) async fn start(
     if let Some((path, client)) = ingress.file.clone().zip(client.cloned()) {
         let entries = ingress.entry_points.iter().map(Entrance::entry).collect();
         let file = IngressFile {
-            env: env.clone(),
+            files: env.files.clone(),
             path,
             entries,
         };
         settings.file.send_replace(file.read()?);
         let publish =
             move |new: &Definitions| client.set_attribute(Definitions::ATTRIBUTE, new.names());
-        tasks.spawn_cancellable("ingress file", file.follow(settings.file.clone(), publish));
+        tasks.spawn_cancellable(
+            "ingress file",
+            file.follow(env.clone(), settings.file.clone(), publish),
+        );
     }
     let run = ingress::run(env.clone(), api.clone(), settings, tasks);
     let start = || Subsystem::start("ingress", token, process, run);

@@ -2,15 +2,20 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
 use tokio::sync::watch;
 
 use tumen_env::Env;
-use tumen_model::error_chain;
+use tumen_env::files::alloc_fs::AllocFs;
+use tumen_env::real::RealAllocFs;
 use tumen_model::text::decode_text;
+use tumen_model::{ConfigValue, error_chain};
 use tumen_proxy::routes::{DefinitionError, Definitions, Entry};
+
+use crate::config::settings::Settings;
 
 /// The time between two looks at the file and those that it names.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -36,7 +41,7 @@ pub enum IngressFileError {
 /// The file of an ingress, and its entry points, whose middlewares it must have.
 #[derive(Clone)]
 pub(super) struct IngressFile {
-    pub(super) env: Env,
+    pub(super) files: Arc<dyn AllocFs>,
     pub(super) path: PathBuf,
     pub(super) entries: Vec<Entry>,
 }
@@ -49,13 +54,14 @@ impl IngressFile {
     /// Reads it again and again. While it has a mistake, what it had before counts.
     pub(super) async fn follow(
         self,
+        env: Env,
         current: watch::Sender<Definitions>,
         changed: impl Fn(&Definitions),
     ) {
         let mut seen = None;
         loop {
             changed(&current.borrow());
-            let (new, path) = (self.next(&mut seen).await, self.path.display());
+            let (new, path) = (self.next(&env, &mut seen).await, self.path.display());
             match new {
                 Ok(new) if new == *current.borrow() => {}
                 Ok(new) => {
@@ -71,17 +77,18 @@ impl IngressFile {
 
     /// Waits until the content is not the one in `seen`, and has been the same twice: a file that is
     /// half written may lack a guard.
-    async fn next(&self, seen: &mut Option<Result<Values, String>>) -> Result<Definitions, String> {
+    async fn next(
+        &self,
+        env: &Env,
+        seen: &mut Option<Result<Values, String>>,
+    ) -> Result<Definitions, String> {
         let mut last = None;
         loop {
-            self.env
-                .clock
+            env.clock
                 .sleep(INTERVAL / if last.is_some() { 10 } else { 1 })
                 .await;
             let file = self.clone();
-            let read = self
-                .env
-                .run_cpu_bound("ingress file", move || file.values());
+            let read = env.run_cpu_bound("ingress file", move || file.values());
             let Ok(values) = read.await else { continue };
             let values = values.map_err(|error| error_chain(&error));
             if seen.as_ref() == Some(&values) {
@@ -141,8 +148,29 @@ impl IngressFile {
     }
 
     fn text(&self, path: &Path) -> Result<String, IngressFileError> {
-        let text = self.env.files.read_configured(path).and_then(decode_text);
+        let text = self.files.read_configured(path).and_then(decode_text);
         text.map_err(|error| IngressFileError::Read(path.to_owned(), error))
+    }
+}
+
+/// Checks the file that some settings name, if it is on this machine.
+pub(super) fn validate(settings: &Settings) -> Result<(), IngressFileError> {
+    let named = settings.get("client.ingress.file").map(|one| &one.value);
+    let Some(ConfigValue::String(path)) = named else {
+        return Ok(());
+    };
+    let file = IngressFile {
+        files: Arc::new(RealAllocFs),
+        path: path.into(),
+        entries: Vec::new(),
+    };
+    match file.read() {
+        Err(IngressFileError::Read(path, error))
+            if path == file.path && error.kind() == io::ErrorKind::NotFound =>
+        {
+            Ok(())
+        }
+        read => read.map(drop),
     }
 }
 
@@ -203,10 +231,7 @@ mark.headers.customRequestHeaders.X-Mode = "on"
         std::fs::write(dir.join("users"), format!("# staff\r\n{USER}\r\n")).unwrap();
         std::fs::write(dir.join(name), content).unwrap();
         IngressFile {
-            env: Env {
-                files: std::sync::Arc::new(tumen_env::real::RealAllocFs),
-                ..Env::sim(1)
-            },
+            files: Arc::new(RealAllocFs),
             path: dir.join(name),
             entries: Vec::new(),
         }
@@ -256,15 +281,29 @@ mark.headers.customRequestHeaders.X-Mode = "on"
         }
     }
 
+    #[test]
+    fn config_validate_reads_it_if_it_is_there() {
+        let dir = tempfile::tempdir().unwrap();
+        let (agent, path) = (dir.path().join("agent.hcl"), dir.path().join("a.yml"));
+        let text = format!(
+            "data_dir = \"/d\"\nclient {{\n enabled = true\n ingress {{\n http = 80\n file = {path:?}\n }}\n}}\n"
+        );
+        std::fs::write(&agent, text).unwrap();
+        let validate = || crate::command::validate(&[agent.display().to_string()]);
+        assert_eq!(validate(), 0);
+        file(dir.path(), "a.yml", b"http: {routerz: 1}");
+        assert_eq!(validate(), 1);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_change_counts_unless_it_has_a_mistake() {
         let dir = tempfile::tempdir().unwrap();
         let source = file(dir.path(), "a.yml", YAML.as_bytes());
         let (sender, mut current) = watch::channel(source.read().unwrap());
+        let env = Env::sim(1);
         let steps = async {
             file(dir.path(), "a.yml", b"http: [");
-            let clock = source.env.clock.clone();
-            clock.sleep(5 * INTERVAL).await;
+            env.clock.sleep(5 * INTERVAL).await;
             assert!(!current.has_changed().unwrap());
             file(
                 dir.path(),
@@ -275,7 +314,7 @@ mark.headers.customRequestHeaders.X-Mode = "on"
             assert!(current.borrow().names().contains("tiny"));
         };
         tokio::select! {
-            () = source.clone().follow(sender, |_| {}) => unreachable!(),
+            () = source.follow(env.clone(), sender, |_| {}) => unreachable!(),
             () = steps => {}
         }
     }
