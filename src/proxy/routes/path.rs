@@ -52,6 +52,11 @@ impl NormalPath {
         Ok(if has_dot { Self(clean(path.0)) } else { path })
     }
 
+    /// Without repeated slashes.
+    pub(crate) fn cleaned(self) -> Self {
+        Self(clean(self.0))
+    }
+
     fn checked(path: String) -> Result<Self, PathError> {
         if path.contains("..") && loosen(&path).split('/').any(|segment| segment == "..") {
             return Err(PathError::Parent);

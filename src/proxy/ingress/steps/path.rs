@@ -25,7 +25,7 @@ pub(super) fn strip(middleware: &Middleware, request: &mut Inbound) -> Result<()
     };
     let rest = &request.path_text()[prefix.len()..];
     let empties = rest.is_empty() && !matches!(middleware, Middleware::StripPrefixToSlash(_));
-    let rest = NormalPath::rewritten(rest)?;
+    let rest = NormalPath::rewritten(rest)?.cleaned();
     if let Ok(prefix) = HeaderValue::try_from(prefix) {
         request.headers_mut().append(PREFIX, prefix);
     }
