@@ -2,7 +2,7 @@
 # Runs the commands of the README's tour with a built binary and real containers.
 # usage: tests/workshop.sh PATH_TO_TUMEN
 # Needs a Docker engine with the images of tests/images.sh. Uses free loopback ports, and
-# cleans up at the end.
+# cleans up at the end. SLOWDOWN multiplies its time limits.
 set -euo pipefail
 
 tumen=$(realpath "$1")
@@ -38,7 +38,7 @@ free_port() {
 }
 # until_true SECONDS COMMAND…: repeats the command until it succeeds.
 until_true() {
-  local deadline=$((SECONDS + $1))
+  local deadline=$((SECONDS + $1 * ${SLOWDOWN:-1}))
   shift
   until "$@" >/dev/null 2>&1; do
     [ "$SECONDS" -lt "$deadline" ] || fail "never true: $*"
