@@ -68,10 +68,17 @@ pub(super) async fn start(
     } = context;
     check_host_volumes(env, settings).await?;
     let facts = env.host.facts(&dirs.allocs).await;
+    if facts.cpu_mhz == 0 && settings.cpu_total.is_none() {
+        tracing::warn!(
+            target: "client", assumed_total_mhz = facts.total_mhz(None),
+            "this machine does not tell the speed of its processor: set client.cpu_total_compute \
+             to the MHz of all cores together"
+        );
+    }
     let node = NodeFacts {
         id: identity.id,
         name: config.name.clone(),
-        core_mhz: f64::from(facts.cpu_mhz.max(1)),
+        core_mhz: facts.core_mhz(settings.cpu_total).into(),
         state_dir: dirs.state.clone(),
     };
     let (drivers, host_networks) = match given {

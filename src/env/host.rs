@@ -23,7 +23,7 @@ pub struct HostFacts {
     pub cpu_arch: String,
     pub cpu_model: String,
     pub cpu_cores: u32,
-    /// Frequency of one core; 0 if unknown.
+    /// The mean frequency of the cores; 0 if unknown. Reckon with [`Self::core_mhz`].
     pub cpu_mhz: u32,
     pub memory_bytes: u64,
     pub os_name: String,
@@ -38,6 +38,25 @@ pub struct HostFacts {
     pub gpus: Vec<Gpu>,
     /// The cores that this process may use, by NUMA node.
     pub numa: BTreeMap<u16, CoreSet>,
+}
+
+impl HostFacts {
+    /// The speed of a core where the machine names none.
+    pub const ASSUMED_CORE_MHZ: u32 = 1000;
+
+    /// The MHz of all cores together, unless the operator has `configured` them.
+    pub fn total_mhz(&self, configured: Option<u32>) -> u32 {
+        let core = match self.cpu_mhz {
+            0 => Self::ASSUMED_CORE_MHZ,
+            known => known,
+        };
+        configured.unwrap_or_else(|| self.cpu_cores.saturating_mul(core))
+    }
+
+    /// The speed of one core, as the scheduler derives it from the node's total.
+    pub fn core_mhz(&self, configured_total: Option<u32>) -> u32 {
+        self.total_mhz(configured_total) / self.cpu_cores.max(1)
+    }
 }
 
 /// An NVIDIA GPU.
@@ -102,6 +121,19 @@ pub fn name_servers(resolv_conf: &str) -> impl Iterator<Item = IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_speed_of_a_core_follows_from_the_total() {
+        let facts = |cpu_mhz| HostFacts {
+            cpu_cores: 4,
+            cpu_mhz,
+            ..HostFacts::default()
+        };
+        assert_eq!(facts(2500).core_mhz(None), 2500);
+        assert_eq!(facts(2500).core_mhz(Some(8000)), 2000);
+        assert_eq!(facts(0).core_mhz(Some(8000)), 2000);
+        assert_eq!(facts(0).core_mhz(None), 1000);
+    }
 
     #[test]
     fn name_servers_are_found_beside_other_lines() {

@@ -371,11 +371,8 @@ impl Client {
     }
 
     pub(crate) async fn host_usage(&self) -> HostStats {
-        let node = self.node();
-        let cores = f64::from(node.resources.cores.max(1));
-        self.host_stats
-            .collect(node.resources.amounts.cpu_mhz as f64 / cores)
-            .await
+        let core_mhz = self.node().core_mhz();
+        self.host_stats.collect(core_mhz.into()).await
     }
 
     pub(crate) async fn alloc_stats(&self, alloc: AllocId) -> Result<AllocStats, NodeError> {

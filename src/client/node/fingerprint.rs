@@ -29,8 +29,6 @@ pub const COMPATIBLE_VERSION: &str = "2.0.6";
 pub const SIGNALS: &str = "SIGABRT,SIGALRM,SIGBUS,SIGCHLD,SIGCONT,SIGFPE,SIGHUP,SIGILL,SIGINT,SIGIO,\
     SIGIOT,SIGKILL,SIGPIPE,SIGPROF,SIGQUIT,SIGSEGV,SIGSTOP,SIGSYS,SIGTERM,SIGTRAP,SIGTSTP,SIGTTIN,\
     SIGTTOU,SIGURG,SIGUSR1,SIGUSR2,SIGWINCH,SIGXCPU,SIGXFSZ";
-/// The assumed speed of a core where it cannot be read.
-const CORE_MHZ: u32 = 1000;
 
 /// The configuration of the node.
 #[derive(Clone, Debug, PartialEq)]
@@ -143,23 +141,11 @@ fn info(name: &str, driver: &DriverFingerprint, now: Timestamp) -> DriverInfo {
     }
 }
 
-/// The MHz of all cores, as configured or measured.
-fn total_mhz(config: &NodeConfig, facts: &HostFacts) -> u32 {
-    let core = if facts.cpu_mhz == 0 {
-        CORE_MHZ
-    } else {
-        facts.cpu_mhz
-    };
-    config
-        .cpu_total
-        .unwrap_or_else(|| facts.cpu_cores.saturating_mul(core))
-}
-
 fn resources(config: &NodeConfig, facts: &HostFacts) -> NodeResources {
     let mb = |bytes: u64| bytes >> 20;
     NodeResources {
         amounts: Amounts {
-            cpu_mhz: u64::from(total_mhz(config, facts)),
+            cpu_mhz: u64::from(facts.total_mhz(config.cpu_total)),
             memory_mb: config
                 .memory_total_mb
                 .map_or(mb(facts.memory_bytes), u64::from),
@@ -182,7 +168,7 @@ fn resources(config: &NodeConfig, facts: &HostFacts) -> NodeResources {
 fn reserved(config: &NodeConfig, facts: &HostFacts) -> NodeReserved {
     let usable = facts.numa.values().flatten();
     let cores = usable.filter(|core| config.reserved_cores.contains(core));
-    let core_mhz = total_mhz(config, facts) / facts.cpu_cores.max(1);
+    let core_mhz = facts.core_mhz(config.cpu_total);
     let of_cores = u64::from(core_mhz) * cores.count() as u64;
     let mut reserved = config.reserved.clone();
     reserved.amounts.cpu_mhz = reserved.amounts.cpu_mhz.max(of_cores);
@@ -201,7 +187,7 @@ fn reservable_cores(config: &NodeConfig, facts: &HostFacts) -> BTreeMap<u16, Cor
 }
 
 fn host_attributes(config: &NodeConfig, facts: &HostFacts) -> BTreeMap<String, String> {
-    let total = total_mhz(config, facts);
+    let total = facts.total_mhz(config.cpu_total);
     let usable = u64::from(total).saturating_sub(reserved(config, facts).amounts.cpu_mhz);
     let numa = reservable_cores(config, facts);
     let reservable: usize = numa.values().map(CoreSet::len).sum();

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use rustix::thread::CpuSet;
 
+use super::cpu;
 use crate::host::{DiskUsage, Host, HostFacts, HostUsage};
 use tumen_model::cluster::cores::{self, CoreSet};
 
@@ -67,24 +68,25 @@ fn pairs(text: &str, separator: char) -> BTreeMap<String, String> {
 
 fn read_facts(dir: &Path) -> HostFacts {
     let name = rustix::system::uname();
-    let cpu = pairs(&text("/proc/cpuinfo"), ':');
+    let cpuinfo = text("/proc/cpuinfo");
+    let cores = usable_cores();
     let os = pairs(&text("/etc/os-release"), '=');
     let disk = disk_usage(dir);
     let field = |from: &BTreeMap<String, String>, key: &str| from.get(key).cloned();
     let arch = name.machine().to_string_lossy().into_owned();
     HostFacts {
         gpus: super::gpu::gpus(),
-        numa: numa(&usable_cores(), Path::new("/sys/devices/system/node")),
+        numa: numa(&cores, Path::new("/sys/devices/system/node")),
         hostname: name.nodename().to_string_lossy().into_owned(),
         host_id: text("/etc/machine-id"),
         kernel_name: name.sysname().to_string_lossy().to_lowercase(),
         kernel_version: name.release().to_string_lossy().into_owned(),
         cpu_arch: go_arch(&arch).to_string(),
         kernel_arch: arch,
-        cpu_model: field(&cpu, "model name").unwrap_or_default(),
+        cpu_model: cpu::model(&cpuinfo),
         cpu_cores: std::thread::available_parallelism()
             .map_or(1, |n| u32::try_from(n.get()).unwrap_or(u32::MAX)),
-        cpu_mhz: cpu_mhz(&cpu),
+        cpu_mhz: cpu::mhz(Path::new("/sys"), &cpuinfo, &cores),
         memory_bytes: memory("MemTotal"),
         os_name: field(&os, "ID").unwrap_or_default(),
         os_version: os_version(&os),
@@ -146,21 +148,6 @@ fn go_arch(machine: &str) -> &str {
         "aarch64" => "arm64",
         other => other,
     }
-}
-
-/// The frequency that a core can sustain: its base frequency, else its maximum one, which may be a
-/// short boost, else the current one.
-fn cpu_mhz(cpuinfo: &BTreeMap<String, String>) -> u32 {
-    let read = |name| text(&format!("/sys/devices/system/cpu/cpu0/cpufreq/{name}"));
-    let known = ["base_frequency", "cpuinfo_max_freq"].map(read);
-    if let Some(khz) = known.iter().find_map(|khz| khz.parse::<u32>().ok()) {
-        return khz / 1000;
-    }
-    let mhz = cpuinfo
-        .get("cpu MHz")
-        .and_then(|m| m.parse::<f64>().ok())
-        .unwrap_or(0.0);
-    mhz.round() as u32
 }
 
 /// A value of `/proc/meminfo` in bytes.

@@ -7,6 +7,7 @@
 
 mod alloc_fs;
 mod clock;
+mod cpu;
 mod disk;
 mod dual;
 mod entropy;
