@@ -500,8 +500,9 @@ async fn a_task_leaves_the_cgroups_of_the_agent() {
     let f = Fixture::new();
     let handle = f.start("cat /proc/self/cgroup; echo; sleep 1000").await;
     f.log_has("\n\n").await;
-    let own = format!("/tumen.slice/{}.web.scope\n", handle.alloc);
-    assert!(f.log("stdout").contains(&own), "{}", f.log("stdout"));
+    let (groups, own) = (f.log("stdout"), format!("/{}.web.scope", handle.alloc));
+    let is_own = |line: &str| line.contains("/tumen.slice/") && line.ends_with(&own);
+    assert!(groups.lines().any(is_own), "{groups}");
     assert!(f.driver.stats(&handle).await.unwrap().memory_rss.unwrap() > 0);
     f.driver.destroy(&handle).await.unwrap();
 }

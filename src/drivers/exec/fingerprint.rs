@@ -7,7 +7,6 @@ use std::time::{Duration, SystemTime};
 
 use tokio::process::Command;
 
-use super::cgroup::Hierarchies;
 use super::{ExecDriver, Kind, isolation};
 use crate::DriverFingerprint;
 use tumen_env::real::host_files;
@@ -44,10 +43,8 @@ impl ExecDriver {
                 Err(_) => return missing(format!("java -version took longer than {JAVA_MAX:?}")),
             }
         }
-        let parent = &self.options.cgroup_parent;
-        let limited = Hierarchies::find().and_then(|cgroups| cgroups.prepare(parent));
-        if let Err(reason) = limited {
-            found.description = format!("Healthy, but without limits of CPU and memory: {reason}");
+        if let Err(error) = self.check_limits() {
+            found.description = format!("Healthy, but {}", error.consequence());
         }
         found
     }
@@ -58,6 +55,13 @@ fn missing(description: String) -> DriverFingerprint {
         description,
         ..DriverFingerprint::default()
     }
+}
+
+/// A program in the agent's `PATH`.
+pub(super) fn find_program(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    let mut programs = std::env::split_paths(&path).map(|dir| dir.join(name));
+    programs.find(|program| host_files::is_file(program))
 }
 
 /// An installed Java.
@@ -72,10 +76,7 @@ pub(super) struct Java {
 /// The installed Java; `None` if there is none. Starting it takes long, so that is only done if it
 /// differs from `last`.
 async fn find_java(last: Option<Java>) -> Option<Java> {
-    let path = std::env::var_os("PATH")?;
-    let mut programs = std::env::split_paths(&path).map(|dir| dir.join("java"));
-    let program =
-        host_files::canonicalize(programs.find(|program| host_files::is_file(program))?).ok()?;
+    let program = host_files::canonicalize(find_program("java")?).ok()?;
     let modified = host_files::metadata(&program)
         .and_then(|m| m.modified())
         .ok();

@@ -1,11 +1,11 @@
-//! Decides how a task is launched: its command, user, cgroup and isolation.
+//! Decides how a task is launched: its command, user and isolation.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::cgroup::{Cgroup, CgroupSpec, Hierarchies, Limits};
+use super::cgroup::{Cgroup, CgroupSpec, Hierarchies};
 use super::isolation::IsolationSpec;
 use super::isolation::capabilities::Capabilities;
 use super::isolation::root::RootSpec;
@@ -45,7 +45,7 @@ pub(super) struct LaunchSpec {
     /// The limit of open files; `None`: that of the agent.
     pub(super) files: Option<u64>,
     pub(super) logs: LogTarget,
-    /// `None`: the agent may not create cgroups.
+    /// `None`: the task has not been placed yet, or the agent may not create cgroups.
     pub(super) cgroup: Option<CgroupSpec>,
     pub(super) isolation: Option<IsolationSpec>,
     /// The CPU cores that the task has for itself. Empty: it may use any.
@@ -93,16 +93,7 @@ impl ExecDriver {
         let account = user
             .map(|user| users::find(user, &self.options))
             .transpose()?;
-        let cgroup = self.cgroup(spec, None);
-        let cgroup = match named_cgroup(config).map_err(StartError::fatal)? {
-            Some(group) => Some(CgroupSpec {
-                group,
-                supervisors: cgroup.map(|c| c.supervisors).unwrap_or_default(),
-                limits: None,
-                cores: CoreSet::new(),
-            }),
-            None => cgroup,
-        };
+        let named = named_cgroup(config).map_err(StartError::fatal)?;
         let own = own_file(&spec.dirs, &spec.dirs.task, &config.command);
         let own = own.map(|file| spec.dirs.task.join(file).display().to_string());
         Ok(LaunchSpec {
@@ -114,7 +105,7 @@ impl ExecDriver {
             oom_score_adj: config.oom_score_adj,
             files: original_file_limit(),
             logs: spec.log_target(),
-            cgroup,
+            cgroup: named.map(CgroupSpec::named),
             isolation: None,
             cores: spec.cores.clone(),
             network: spec.shared_network.as_ref().map(|n| n.namespace.clone()),
@@ -165,7 +156,7 @@ impl ExecDriver {
             oom_score_adj: None,
             files: original_file_limit(),
             logs: spec.log_target(),
-            cgroup: self.cgroup(spec, Some(Limits::of(&spec.resources))),
+            cgroup: None,
             isolation: Some(IsolationSpec {
                 root,
                 private_pids: pids == NamespaceMode::Private,
@@ -190,20 +181,11 @@ impl ExecDriver {
             oom_score_adj: None,
             files: original_file_limit(),
             logs: spec.log_target(),
-            cgroup: self.cgroup(spec, Some(Limits::of(&spec.resources))),
+            cgroup: None,
             isolation: None,
             cores: spec.cores.clone(),
             network: Some(network.namespace.clone()),
         })
-    }
-
-    /// The cgroup of a task, if the agent can create one.
-    fn cgroup(&self, spec: &TaskSpec, limits: Option<Limits>) -> Option<CgroupSpec> {
-        let parent = &self.options.cgroup_parent;
-        let found = Hierarchies::find().ok()?;
-        found.prepare(parent).ok()?;
-        let name = format!("{}.{}", spec.alloc, spec.task);
-        Some(found.spec(parent, &name, limits, &spec.cores))
     }
 
     /// The environment of the task, with variables of the agent. `account`: `None` if it is the agent's.
@@ -265,7 +247,8 @@ fn named_cgroup(config: &RawExecConfig) -> Result<Option<Cgroup>, String> {
     if v1.is_empty() && v2.is_empty() {
         return Ok(None);
     }
-    Hierarchies::find()?.named(v1, v2)
+    let trees = Hierarchies::find().map_err(|error| error.to_string())?;
+    trees.named(v1, v2)
 }
 
 /// The command as a path below the task's directory, if it is a file there. The task sees that

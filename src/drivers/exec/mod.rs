@@ -42,7 +42,7 @@ use super::{
     StartError, TaskDirs, TaskHandle, TaskSpec, signal,
 };
 use crate::TaskPaths;
-use cgroup::Cgroup;
+use cgroup::{Cgroup, Runc};
 use fingerprint::Java;
 use isolation::capabilities::Capabilities;
 use records::{read, read_supervised};
@@ -54,6 +54,7 @@ use tumen_model::cluster::cores::CoreSet;
 use tumen_model::job::connect::PROXY_DRIVER;
 use tumen_rpc::node::{ExecStream, TaskStats};
 
+pub use cgroup::{LimitsError, check_limits};
 pub use helper::helper_main;
 pub use options::{ExecOptions, IdRanges, NamespaceMode};
 pub use orphans::kill_orphans;
@@ -116,6 +117,7 @@ pub struct ExecDriver {
     running: Mutex<BTreeMap<String, RunningTask>>,
     /// The Java of the last fingerprint.
     java: Mutex<Option<Java>>,
+    runc: Runc,
 }
 
 /// The state of a task that the driver keeps in memory.
@@ -174,6 +176,7 @@ impl ExecDriver {
             tasks: TaskSet::new(token),
             running: Mutex::default(),
             java: Mutex::default(),
+            runc: Runc::default(),
         }
     }
 
@@ -319,11 +322,17 @@ impl Driver for ExecDriver {
                 ));
             }
         }
-        self.start_task(spec).boxed()
+        self.start_task(spec, events).boxed()
     }
 
     fn recover<'a>(&'a self, handle: &'a TaskHandle) -> BoxFuture<'a, Result<(), DriverError>> {
-        async move { self.recover_task(handle) }.boxed()
+        async move {
+            self.recover_task(handle)?;
+            let name = format!("{}.{}", handle.alloc, handle.task);
+            self.protect_earlier(&name, supervisor_of(handle)?.0).await;
+            Ok(())
+        }
+        .boxed()
     }
 
     fn wait<'a>(&'a self, handle: &'a TaskHandle) -> BoxFuture<'a, ExitResult> {
@@ -355,7 +364,11 @@ impl Driver for ExecDriver {
             {
                 self.kill(handle, running.process).await?;
             }
-            self.running.lock().remove(&key(handle));
+            let ended = self.running.lock().remove(&key(handle));
+            // A supervisor that was killed has left it.
+            if let Some(group) = ended.and_then(|ended| ended.context.cgroup) {
+                group.remove();
+            }
             Ok(())
         }
         .boxed()

@@ -10,12 +10,12 @@ use tokio::process::Command;
 
 use super::launch::LaunchSpec;
 use super::orphans::kill_supervised;
-use super::records::{EARLIER, SUPERVISOR, read_earlier, read_supervised};
+use super::records::{EARLIER, SUPERVISOR, read, read_earlier, read_supervised};
 use super::supervisor::{
     EXIT_FILE, LaunchResult, PROCESS_FILE, SPEC_FILE, SUPERVISE, SupervisedTask,
 };
-use super::{CONTEXT_FILE, ExecDriver, Kind, RunningTask, key};
-use crate::{DriverState, StartError, TaskDirs, TaskHandle, TaskSpec};
+use super::{CONTEXT_FILE, ExecDriver, Kind, RunningTask, TaskContext, key};
+use crate::{DriverState, EventSink, StartError, TaskDirs, TaskHandle, TaskSpec};
 use tumen_env::real::{Opened, host_files};
 use tumen_env::timeout;
 use tumen_model::error_chain;
@@ -24,21 +24,35 @@ use tumen_model::error_chain;
 const START_MAX: Duration = Duration::from_secs(30);
 
 impl ExecDriver {
-    pub(super) async fn start_task(&self, spec: TaskSpec) -> Result<TaskHandle, StartError> {
+    pub(super) async fn start_task(
+        &self,
+        spec: TaskSpec,
+        events: EventSink,
+    ) -> Result<TaskHandle, StartError> {
         let dir = spec.dirs.private(SUPERVISOR);
         let dir = dir.and_then(|dir| Opened::find_or_create(&dir, 0o700).map(|_| dir.joined()));
         let mut dir = dir.map_err(|error| StartError::recoverable(error_chain(&error)))?;
-        let launch = self.plan(&spec, &dir)?;
+        let mut launch = self.plan(&spec, &dir)?;
         let earlier = spec.dirs.task.join(EARLIER);
-        let task = if let Some(task) = self.take_over(&dir, read_supervised(&dir)).await {
-            task
+        let name = format!("{}.{}", spec.alloc, spec.task);
+        let (task, cgroup) = if let Some(task) = self.take_over(&dir, read_supervised(&dir)).await {
+            self.protect_earlier(&name, task.supervisor()).await;
+            let saved = read::<TaskContext>(&dir, CONTEXT_FILE);
+            (task, saved.and_then(|context| context.cgroup))
         } else if let Some(task) = self.take_over(&earlier, read_earlier(&earlier)).await {
+            self.protect_earlier(&name, task.supervisor()).await;
             dir = earlier;
-            task
-        } else if self.kind == Kind::ConnectProxy {
-            self.launch_proxy(&spec.dirs, &dir, &launch).await?
+            // The task can write the context there.
+            let named = launch.context().cgroup;
+            (task, named.or_else(|| self.earlier_cgroup(&spec)))
         } else {
-            self.launch(&spec.dirs, &dir, &launch).await?
+            let _scope = self.place(&spec, &mut launch, &events).await;
+            let task = if self.kind == Kind::ConnectProxy {
+                self.launch_proxy(&spec.dirs, &dir, &launch).await?
+            } else {
+                self.launch(&spec.dirs, &dir, &launch).await?
+            };
+            (task, launch.context().cgroup)
         };
         let handle = TaskHandle {
             alloc: spec.alloc,
@@ -54,7 +68,10 @@ impl ExecDriver {
         let running = RunningTask {
             process: task.process(),
             sample: None,
-            context: launch.context(),
+            context: TaskContext {
+                cgroup,
+                ..launch.context()
+            },
             env: launch.env,
         };
         self.running.lock().insert(key(&handle), running);
