@@ -21,7 +21,7 @@ await() { # COMMAND…
   local deadline=$((SECONDS + PATIENCE)) output
   until output=$("$@" 2>&1); do
     [ "$SECONDS" -lt "$deadline" ] || fail "never true: $*"$'\n'"$output"
-    sleep 1
+    sleep 2
   done
 }
 
@@ -72,7 +72,7 @@ alloc_of() { # JOB
 
 # Whether the newest allocation of a job has a status; if not, prints the events of its tasks.
 job_is() { # JOB STATUS
-  prints "^$2\$" api "job/$1/allocations" \
+  prints "^($2)\$" api "job/$1/allocations" \
     'max_by(.CreateIndex) | .ClientStatus, (.TaskStates[]?.Events[]? | "  \(.Type): \(.DisplayMessage)")'
 }
 
