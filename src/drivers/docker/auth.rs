@@ -68,7 +68,7 @@ impl Reference {
 }
 
 /// The content of `X-Registry-Auth`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct Credentials {
     username: String,
     password: String,

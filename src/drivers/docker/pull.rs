@@ -1,4 +1,5 @@
-//! Pulls images. Tasks that need the same image at the same time share one pull.
+//! Pulls images. Tasks that need the same image at the same time, with the same credentials, share one
+//! pull.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ pub(super) struct Puller {
     engine: Engine,
     clock: Arc<dyn Clock>,
     images: Arc<Images>,
-    pulls: Mutex<BTreeMap<String, Pull>>,
+    pulls: Mutex<BTreeMap<(String, Option<Credentials>), Pull>>,
 }
 
 impl Puller {
@@ -101,7 +102,7 @@ impl Puller {
         }
     }
 
-    /// The current pull of `image`, or a new one.
+    /// The current pull of `image` with these credentials, or a new one.
     fn join(
         &self,
         image: &str,
@@ -111,7 +112,8 @@ impl Puller {
     ) -> Pull {
         let mut pulls = self.pulls.lock();
         pulls.retain(|_, pull| pull.outcome.peek().is_none());
-        if let Some(pull) = pulls.get(image) {
+        let key = (image.to_string(), credentials.clone());
+        if let Some(pull) = pulls.get(&key) {
             return pull.clone();
         }
         let (sender, progress) = watch::channel("nothing received yet".to_string());
@@ -135,7 +137,7 @@ impl Puller {
             outcome: outcome.boxed().shared(),
             progress,
         };
-        pulls.insert(image.to_string(), pull.clone());
+        pulls.insert(key, pull.clone());
         pull
     }
 
@@ -353,6 +355,23 @@ fn explain(why: &str, image: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn only_tasks_with_the_same_credentials_share_a_pull() {
+        let dir = tempfile::tempdir().unwrap();
+        let tasks = tumen_env::TaskSet::new(tokio_util::sync::CancellationToken::new());
+        let images = Images::open(dir.path(), crate::docker::EngineKind::Docker);
+        let engine = Engine::new("unix:///nowhere", tasks);
+        let puller = Puller::new(engine, tumen_env::Env::real().clock, Arc::new(images));
+        let join = |credentials| {
+            puller
+                .join("i:1", Reference::parse("i:1"), credentials, UNPACK_MAX)
+                .outcome
+        };
+        let anonymous = join(None);
+        assert!(anonymous.ptr_eq(&join(None)));
+        assert!(!anonymous.ptr_eq(&join(Some(Credentials::default()))));
+    }
 
     #[test]
     fn errors_are_read_from_either_field() {
