@@ -18,6 +18,9 @@ use tumen_model::scheduling::resources::{CniRequest, Dns, NetworkStatus};
 use tumen_model::text::decode_text;
 use tumen_model::{AllocId, Allocation};
 
+/// The versions of the specification whose results are understood, the preferred one first.
+const VERSIONS: [&str; 5] = ["1.0.0", "1.1.0", "0.4.0", "0.3.1", "0.3.0"];
+
 /// The configuration of one plugin.
 type Plugin = Map<String, Value>;
 
@@ -219,10 +222,15 @@ fn parse(bytes: Vec<u8>) -> io::Result<(String, Vec<Plugin>)> {
     if plugins.is_empty() || plugins.iter().any(|plugin| kind(plugin).is_empty()) {
         return Err(io::Error::other("it needs plugins, each with a type"));
     }
+    // A file of version 1.1 may have only a list of versions.
+    let listed = file.get("cniVersions").and_then(Value::as_array);
+    let known = VERSIONS
+        .iter()
+        .find_map(|known| listed?.iter().find(|listed| listed == known));
+    let version = file.get("cniVersion").or(known);
     for plugin in &mut plugins {
-        for key in ["name", "cniVersion"] {
-            plugin.extend(file.get(key).map(|value| (key.to_string(), value.clone())));
-        }
+        plugin.insert("name".to_string(), name.into());
+        plugin.extend(version.map(|version| ("cniVersion".to_string(), version.clone())));
     }
     Ok((name.to_string(), plugins))
 }
@@ -244,10 +252,19 @@ fn args(alloc: &Allocation, request: &CniRequest) -> String {
 }
 
 fn read_result(result: &Value, network: &mut SharedNetwork) -> Dns {
-    let current = result["ips"]
-        .as_array()
-        .into_iter()
-        .flatten()
+    // Only the interfaces in the namespace have a `sandbox`.
+    let is_of_host = |ip: &Value| {
+        let position = ip["interface"]
+            .as_u64()
+            .and_then(|n| usize::try_from(n).ok());
+        let interface = position.and_then(|position| result["interfaces"].get(position));
+        interface.is_some_and(|found| found["sandbox"].as_str().is_none_or(str::is_empty))
+    };
+    let listed = result["ips"].as_array().into_iter().flatten();
+    // Some plugins name no sandbox at all.
+    let has_own = listed.clone().any(|ip| !is_of_host(ip));
+    let current = listed
+        .filter(|ip| !(has_own && is_of_host(ip)))
         .map(|ip| &ip["address"]);
     // Before version 0.3 of the specification.
     let all = current.chain([&result["ip4"]["ip"], &result["ip6"]["ip"]]);
@@ -266,6 +283,26 @@ fn read_result(result: &Value, network: &mut SharedNetwork) -> Dns {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_address_is_one_inside_of_the_namespace() {
+        let result = json!({
+            "interfaces": [{"name": "veth1"}, {"name": "eth0", "sandbox": "/run/netns/a"}],
+            "ips": [
+                {"address": "10.0.0.1/24", "interface": 0},
+                {"address": "10.0.0.2/24", "interface": 1},
+            ],
+        });
+        let mut network = SharedNetwork::default();
+        read_result(&result, &mut network);
+        assert_eq!(network.address, "10.0.0.2");
+    }
+
+    #[test]
+    fn a_version_is_chosen_from_a_list() {
+        let file = r#"{"name": "a", "cniVersions": ["0.4.0", "1.0.0", "9.0.0"], "type": "b"}"#;
+        assert_eq!(parse(file.into()).unwrap().1[0]["cniVersion"], "1.0.0");
+    }
 
     #[test]
     fn a_file_has_one_plugin_or_a_list() {
