@@ -41,6 +41,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 
+use tumen_env::files::alloc_dir::AllocDir;
 use tumen_model::AllocId;
 use tumen_model::cluster::cores::CoreSet;
 use tumen_rpc::node::{ExecStream, TaskStats};
@@ -170,6 +171,12 @@ pub trait Driver: Send + Sync {
         &'a self,
         known: &'a [TaskHandle],
     ) -> BoxFuture<'a, Result<usize, DriverError>>;
+
+    /// Makes the directory of an ended allocation deletable for an agent without root, although its tasks
+    /// have written there as other users. All its files are lost.
+    fn clear<'a>(&'a self, _dir: &'a AllocDir) -> BoxFuture<'a, Result<(), DriverError>> {
+        ready(Ok(())).boxed()
+    }
 
     /// Keeps a task without cores of its own off those that others have `taken` for themselves.
     fn keep_off<'a>(

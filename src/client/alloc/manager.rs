@@ -1,6 +1,7 @@
 //! Starts, finds, stops and garbage-collects the allocations on this node.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use tumen_env::TaskSet as Tasks;
+use tumen_env::files::alloc_fs::FsError;
 use tumen_model::scheduling::disk_data::DataNeed;
 use tumen_model::{
     AllocClientStatus, AllocId, AllocUpdate, AllocatedPort, Allocation, Index, Namespace, Timestamp,
@@ -308,7 +310,13 @@ impl AllocManager {
     /// Deletes the directory and the saved state of a finished allocation.
     async fn delete(&self, id: AllocId) {
         let (fs, dir) = (&self.context.fs, self.context.alloc_dirs.of(id));
-        let removed = fs.remove_all(&dir.whole()).await;
+        let mut removed = fs.remove_all(&dir.whole()).await;
+        if let Err(FsError::Io { source, .. }) = &removed
+            && source.kind() == io::ErrorKind::PermissionDenied
+        {
+            self.let_drivers_clear(id).await;
+            removed = fs.remove_all(&dir.whole()).await;
+        }
         let removed = removed.and(fs.remove_all(&dir.private().whole()).await);
         if let Err(error) = removed {
             tracing::warn!(
@@ -323,6 +331,26 @@ impl AllocManager {
             );
         }
         self.runners.lock().remove(&id);
+    }
+
+    /// Lets the drivers of an allocation delete what its tasks have written as other users.
+    async fn let_drivers_clear(&self, id: AllocId) {
+        let alloc = self
+            .runners
+            .lock()
+            .get(&id)
+            .map(|runner| runner.alloc.clone());
+        let group = alloc.as_ref().and_then(|alloc| alloc.task_group());
+        let dir = self.context.alloc_dirs.of(id);
+        for (name, driver) in self.context.drivers.iter() {
+            let is_used = group.is_some_and(|group| group.drivers().any(|used| used == *name));
+            if is_used && let Err(error) = driver.clear(&dir).await {
+                tracing::warn!(
+                    target: "client.gc", alloc_id = %id, driver = name, %error,
+                    "could not delete the files of other users"
+                );
+            }
+        }
     }
 
     /// The finished allocations, in the order in which they ended.

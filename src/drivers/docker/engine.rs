@@ -20,6 +20,7 @@ use serde::de::DeserializeOwned;
 use tokio::net::{TcpStream, UnixStream};
 
 use super::options::EngineKind;
+use super::socket::RUNTIME_DIRS;
 use tumen_env::TaskSet;
 use tumen_env::net::http1;
 use tumen_env::real::host_files;
@@ -226,6 +227,15 @@ impl Engine {
                 path.display(),
                 group_of(path)
             ),
+            (Endpoint::Unix(path), io::ErrorKind::ConnectionRefused)
+                if path.starts_with(RUNTIME_DIRS) =>
+            {
+                format!(
+                    "the {title} behind {} does not run; start it ({})",
+                    path.display(),
+                    start.replace("systemctl", "systemctl --user")
+                )
+            }
             (Endpoint::Unix(path), io::ErrorKind::ConnectionRefused) => format!(
                 "the {title} behind {} does not run; start it ({start})",
                 path.display()

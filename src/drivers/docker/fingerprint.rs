@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use serde::Deserialize;
 
+use super::abilities::{Abilities, Reported};
 use super::engine::EngineError;
 use super::{Inner, STARTUP_MAX};
 use crate::DriverFingerprint;
@@ -14,9 +15,13 @@ impl Inner {
     pub(super) async fn fingerprint(&self) -> DriverFingerprint {
         let attributes = timeout(&*self.clock, STARTUP_MAX, self.attributes()).await;
         match attributes.unwrap_or_else(|_| Err(EngineError::timeout(STARTUP_MAX))) {
-            Ok(attributes) => {
+            Ok((mut attributes, abilities)) => {
                 self.detected.store(true, Ordering::Relaxed);
-                DriverFingerprint::healthy(attributes)
+                attributes.extend(self.probe_from_members().await);
+                DriverFingerprint {
+                    description: abilities.description(),
+                    ..DriverFingerprint::healthy(attributes)
+                }
             }
             Err(error) => DriverFingerprint {
                 detected: self.detected.load(Ordering::Relaxed),
@@ -27,9 +32,10 @@ impl Inner {
         }
     }
 
-    async fn attributes(&self) -> Result<BTreeMap<String, String>, EngineError> {
+    async fn attributes(&self) -> Result<(BTreeMap<String, String>, Abilities), EngineError> {
         let version: Version = self.engine.get("/version").await?;
         let info: Info = self.engine.get("/info").await?;
+        let abilities = self.learn_abilities(&info.abilities).await?;
         let mut attributes = BTreeMap::new();
         let driver = self.options.kind.name();
         let mut set = |key: &str, value: String| {
@@ -52,7 +58,10 @@ impl Inner {
         if self.options.allow_privileged {
             set(".privileged.enabled", "true".to_string());
         }
-        Ok(attributes)
+        if abilities.is_rootless {
+            set(".rootless", "true".to_string());
+        }
+        Ok((attributes, abilities))
     }
 }
 
@@ -68,4 +77,6 @@ struct Info {
     #[serde(rename = "OSType")]
     os_type: String,
     runtimes: BTreeMap<String, serde::de::IgnoredAny>,
+    #[serde(flatten)]
+    abilities: Reported,
 }

@@ -12,6 +12,7 @@
 //! this node's id and images that this node pulled.
 
 mod abandoned;
+mod abilities;
 mod auth;
 mod cleanup;
 pub mod commands;
@@ -22,16 +23,20 @@ mod exec;
 #[cfg(test)]
 mod fake;
 mod fingerprint;
+mod foreign_files;
+mod idle;
 mod images;
 mod inspect;
 mod labels;
 mod lifecycle;
 mod log_collector;
+mod names;
 mod node_bridge;
 mod options;
 mod pause;
 mod pull;
 mod shared_network;
+mod socket;
 mod sources;
 mod start;
 mod stats;
@@ -48,6 +53,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -57,6 +63,8 @@ use super::{
 };
 use crate::TaskPaths;
 use crate::exec::{cpuset_root, keep_off};
+use crate::network::gateway::BridgeGateway;
+use abilities::Abilities;
 use container::Container;
 pub use engine::check_endpoint;
 use engine::{Engine, EngineError};
@@ -64,6 +72,7 @@ use images::Images;
 use node_bridge::NodeBridge;
 pub use options::{DockerOptions, EngineKind};
 use pull::Puller;
+use tumen_env::files::alloc_dir::AllocDir;
 use tumen_env::real::host_files;
 use tumen_env::{Clock, TaskSet, timeout};
 use tumen_model::AllocId;
@@ -97,6 +106,12 @@ struct Inner {
     networks: Mutex<BTreeMap<AllocId, Arc<tokio::sync::Mutex<()>>>>,
     /// The engine's network in which those are, once it is known.
     bridge: tokio::sync::Mutex<Option<NodeBridge>>,
+    /// The machine's address there, if the name server was told about it.
+    gateway: Mutex<Option<Arc<BridgeGateway>>>,
+    /// When the last probe for a task ended. Held during a probe.
+    probed: tokio::sync::Mutex<Option<Instant>>,
+    /// As of the last fingerprint.
+    abilities: Mutex<Option<Abilities>>,
     /// Told about the machine's address there, where containers ask for names.
     gateways: Option<mpsc::Sender<Gateway>>,
     /// Held by the collector that writes a log, since there must be only one.
@@ -135,6 +150,9 @@ impl DockerDriver {
                 creating: Mutex::default(),
                 networks: Mutex::default(),
                 bridge: tokio::sync::Mutex::default(),
+                gateway: Mutex::default(),
+                probed: tokio::sync::Mutex::default(),
+                abilities: Mutex::default(),
                 gateways,
                 log_locks: Mutex::default(),
                 detected: AtomicBool::new(false),
@@ -297,6 +315,13 @@ impl Driver for DockerDriver {
             removed.unwrap_or_else(|_| Err(DriverError::Failed(no_response.to_string())))
         }
         .boxed()
+    }
+
+    fn clear<'a>(&'a self, dir: &'a AllocDir) -> BoxFuture<'a, Result<(), DriverError>> {
+        let cleared = self.inner.clear(dir);
+        cleared
+            .map(|result| result.map_err(|e| DriverError::Failed(e.to_string())))
+            .boxed()
     }
 
     fn keep_off<'a>(

@@ -5,22 +5,27 @@
 //! that it is given, one after the other: first the agent's, then the machine's. So other names are
 //! found even while no agent runs.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bollard::models::{self, NetworkCreateRequest};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::engine::{EngineError, escaped};
 use super::{Inner, labels};
-use crate::network::resolver;
+use crate::network::gateway::{BridgeGateway, Link};
 use tumen_env::timeout;
 
 /// The option with the size of packets. The engine is configured with it for the default network
 /// only.
 const MTU: &str = "com.docker.network.driver.mtu";
+/// The option with the name of the interface. Without it, that changes whenever the network is created,
+/// and the rules of a firewall would not fit any more.
+const INTERFACE: &str = "com.docker.network.bridge.name";
 /// How long an agent that stops waits for the removal.
 const REMOVE_MAX: Duration = Duration::from_secs(3);
 
@@ -28,7 +33,7 @@ const REMOVE_MAX: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NodeBridge {
     pub(super) name: String,
-    /// This machine's address in it.
+    /// This machine's address in it; `None` also if the engine's networks are in a namespace of its own.
     pub(super) gateway: Option<IpAddr>,
     /// The name servers of its containers. Empty: those that the engine chooses.
     pub(super) dns: Vec<String>,
@@ -49,6 +54,9 @@ impl NodeBridge {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct NetworkInfo {
+    id: String,
+    /// Those that run, by id.
+    pub(super) containers: Option<BTreeMap<String, IgnoredAny>>,
     #[serde(rename = "IPAM")]
     ipam: Ipam,
     options: Option<HashMap<String, String>>,
@@ -65,14 +73,30 @@ struct Ipam {
 #[serde(default, rename_all = "PascalCase")]
 struct IpamConfig {
     gateway: Option<String>,
+    subnet: Option<String>,
 }
 
 impl NetworkInfo {
     /// The machine's own address in the network, for IPv4 if there is one.
     pub(super) fn gateway(&self) -> Option<String> {
-        let config = self.ipam.config.as_ref()?;
-        let gateways = config.iter().filter_map(|c| c.gateway.clone());
-        gateways.min_by_key(|address| address.contains(':'))
+        self.addresses()?.gateway.clone()
+    }
+
+    fn addresses(&self) -> Option<&IpamConfig> {
+        let all = self.ipam.config.iter().flatten();
+        let all = all.filter_map(|config| Some((config.gateway.as_ref()?.contains(':'), config)));
+        all.min_by_key(|(is_ipv6, _)| *is_ipv6)
+            .map(|(_, config)| config)
+    }
+
+    fn link(&self) -> Option<Link> {
+        let named = self.options.as_ref().and_then(|all| all.get(INTERFACE));
+        let by_id = || format!("br-{:.12}", self.id);
+        Some(Link {
+            interface: named.cloned().unwrap_or_else(by_id),
+            subnet: self.addresses()?.subnet.clone().unwrap_or_default(),
+            gateway: self.gateway()?.parse().ok()?,
+        })
     }
 }
 
@@ -91,7 +115,11 @@ impl Inner {
     pub(super) async fn node_bridge(&self) -> Result<NodeBridge, EngineError> {
         let mut known = self.bridge.lock().await;
         if let Some(bridge) = &*known {
-            return Ok(bridge.clone());
+            let dns = self.name_servers();
+            return Ok(NodeBridge {
+                dns,
+                ..bridge.clone()
+            });
         }
         let name = self.bridge_name();
         let found = match self.network_info(&name).await {
@@ -101,17 +129,18 @@ impl Inner {
             }
             found => found?,
         };
-        let gateway = found.gateway().and_then(|text| text.parse().ok());
-        let bridge = NodeBridge {
-            name,
-            gateway,
-            dns: match (gateway, &self.gateways) {
-                (Some(gateway), Some(gateways)) => {
-                    resolver::serve(&*self.clock, gateways, gateway).await
-                }
-                _ => Vec::new(),
-            },
+        let is_rootless = self.abilities().await?.is_rootless;
+        let link = found.link().filter(|_| !is_rootless);
+        let gateway = link.as_ref().map(|link| link.gateway);
+        let served = match link.zip(self.gateways.as_ref()) {
+            Some((link, gateways)) => {
+                Some(BridgeGateway::serve(self.clock.clone(), gateways, link).await)
+            }
+            None => None,
         };
+        *self.gateway.lock() = served.map(Arc::new);
+        let dns = self.name_servers();
+        let bridge = NodeBridge { name, gateway, dns };
         *known = Some(bridge.clone());
         Ok(bridge)
     }
@@ -120,6 +149,9 @@ impl Inner {
         let default = self.network_info("bridge").await.unwrap_or_default();
         let mut options = default.options.unwrap_or_default();
         options.retain(|option, _| option == MTU);
+        // Rules for `br-+` cover it, and it has the 15 bytes that the kernel allows.
+        let interface = format!("br-nomad{:.7}", self.node.id.short());
+        options.insert(INTERFACE.to_string(), interface);
         let label = (labels::NODE.to_string(), self.node.id.to_string());
         let ipam = self.options.bridge_subnet_ipv6.map(|subnet| models::Ipam {
             config: Some(vec![models::IpamConfig {

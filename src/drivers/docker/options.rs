@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::engine::SOCKET;
+use super::socket;
 use crate::DEFAULT_CAPABILITIES;
 use tumen_model::job::driver_config::LoggingConfig;
 use tumen_model::text::address::IpRange;
@@ -76,7 +78,7 @@ pub struct DockerOptions {
     /// The IPv6 addresses in the network of the node.
     pub bridge_subnet_ipv6: Option<IpRange>,
     pub kind: EngineKind,
-    /// Default: `DOCKER_HOST`. Empty: the default socket.
+    /// Default: `DOCKER_HOST`, or the socket of a rootless engine. Empty: the default socket.
     pub endpoint: String,
     /// The path of Docker's `config.json`; `None`: that of the agent's user.
     pub auth_config: Option<PathBuf>,
@@ -108,7 +110,8 @@ impl DockerOptions {
     pub fn podman() -> Self {
         Self {
             kind: EngineKind::Podman,
-            endpoint: format!("unix://{PODMAN_SOCKET}"),
+            endpoint: socket::of_user(PODMAN_SOCKET, "podman/podman.sock")
+                .unwrap_or_else(|| format!("unix://{PODMAN_SOCKET}")),
             volumes_enabled: true,
             allow_privileged: true,
             allow_caps: vec!["all".to_string()],
@@ -148,6 +151,7 @@ impl Default for DockerOptions {
 fn default_endpoint(var: impl Fn(&str) -> String) -> String {
     let host = var("DOCKER_HOST");
     match host.strip_prefix("tcp://") {
+        None if host.is_empty() => socket::of_user(SOCKET, "docker.sock").unwrap_or_default(),
         Some(rest) if !var("DOCKER_TLS_VERIFY").is_empty() => format!("https://{rest}"),
         Some(_) | None => host,
     }

@@ -1,25 +1,19 @@
 //! The network that the containers of an allocation share: that of a small container, which runs as
 //! long as the allocation. Their own come and go, and each would take its network with it.
 
-use std::collections::HashMap;
-
 use bollard::models::{ContainerCreateBody, HostConfig, RestartPolicy, RestartPolicyNameEnum};
-use bollard::query_parameters::CreateContainerOptions;
 
 use super::create::{exposed, port_map};
 use super::engine::EngineError;
 use super::inspect::Inspect;
 use super::node_bridge::NodeBridge;
-use super::start::is_no_image;
-use super::{Inner, commands, labels, pause};
+use super::{Inner, labels};
 use crate::{DriverError, NetworkSpec, SharedNetwork, StartError, TaskPort};
 use tumen_model::AllocId;
 
-/// The image of these containers. The driver makes it, so no registry is needed.
-const IMAGE: (&str, &str) = ("tumen/pause", "1");
-
-/// How many steps it may take until the container runs: its image, itself and its start.
-const STEPS_MAX: usize = 4;
+/// How many steps it may take until the container runs: its creation, its start and a look at it, and
+/// all that again if the firewall has changed.
+const STEPS_MAX: usize = 6;
 
 /// The container's name, as tools for Nomad know it.
 fn name(alloc: AllocId) -> String {
@@ -57,13 +51,23 @@ impl Inner {
 
     async fn ensure_network(&self, wanted: &NetworkSpec) -> Result<SharedNetwork, EngineError> {
         let name = name(wanted.alloc);
-        let bridge = match wanted.cni {
+        let mut bridge = match wanted.cni {
             Some(_) => NodeBridge::none(),
             None => self.node_bridge().await?,
         };
+        let (mut is_new, mut is_probed) = (false, wanted.cni.is_some());
         for _ in 0..STEPS_MAX {
             match Inspect::of(&self.engine, &name).await {
                 Ok(found) if found.state.running => {
+                    if is_new && !std::mem::replace(&mut is_probed, true) {
+                        self.probe_from(&found).await;
+                        let given = std::mem::replace(&mut bridge.dns, self.name_servers());
+                        let has_own = wanted.dns.as_ref().is_some_and(|d| !d.servers.is_empty());
+                        if given != bridge.dns && !has_own {
+                            self.remove_idle(&found.id).await;
+                            continue;
+                        }
+                    }
                     return Ok(SharedNetwork {
                         address: found.endpoint().ip_address,
                         address_ipv6: found.endpoint().ipv6_address,
@@ -75,7 +79,9 @@ impl Inner {
                 }
                 Ok(found) => self.start_network(&found.id).await?,
                 Err(error) if error.is_status(404) => {
-                    self.create_network(wanted, &name, &bridge).await?;
+                    let body = self.network_container(wanted, &bridge);
+                    self.create_idle(&name, body).await?;
+                    is_new = true;
                 }
                 Err(error) => return Err(error),
             }
@@ -88,35 +94,10 @@ impl Inner {
     /// Starts the container. Without it, another attempt can begin anew.
     async fn start_network(&self, container: &str) -> Result<(), EngineError> {
         let started = self.request_start(container).await;
-        if started.is_err()
-            && let Err(error) = self.remove_container(container).await
-        {
-            tracing::warn!(target: "docker", container, %error, "could not remove container");
+        if started.is_err() {
+            self.remove_idle(container).await;
         }
         started
-    }
-
-    async fn create_network(
-        &self,
-        wanted: &NetworkSpec,
-        name: &str,
-        bridge: &NodeBridge,
-    ) -> Result<(), EngineError> {
-        let options = CreateContainerOptions {
-            name: Some(name.to_string()),
-            ..CreateContainerOptions::default()
-        };
-        let body = self.network_container(wanted, bridge);
-        let api = self.engine.api()?;
-        let created = api.create_container(Some(options), body).await;
-        match created.map_err(|e| self.engine.error(e)) {
-            Ok(_) => Ok(()),
-            Err(error) if is_no_image(&error) => {
-                let image = pause::image().map_err(|e| EngineError::NoResponse(e.to_string()))?;
-                commands::import(&self.engine, IMAGE.0, IMAGE.1, image.into()).await
-            }
-            Err(error) => Err(error),
-        }
     }
 
     fn network_container(&self, wanted: &NetworkSpec, bridge: &NodeBridge) -> ContainerCreateBody {
@@ -137,35 +118,26 @@ impl Inner {
             dns.servers.clone_from(&bridge.dns);
         }
         let some = |items: Vec<String>| (!items.is_empty()).then_some(items);
-        let labels = [
-            (labels::NODE, self.node.id.to_string()),
-            (labels::ALLOC, wanted.alloc.to_string()),
-        ];
-        let labels = labels.map(|(key, value)| (key.to_string(), value));
-        ContainerCreateBody {
-            image: Some(format!("{}:{}", IMAGE.0, IMAGE.1)),
-            cmd: Some(vec![format!("/{}", pause::PATH)]),
-            hostname: Some(wanted.hostname.clone()).filter(|name| !name.is_empty()),
-            labels: Some(HashMap::from(labels)),
-            // It ignores others, and an engine that stops would wait for it.
-            stop_signal: Some("SIGKILL".to_string()),
-            exposed_ports: exposed(&ports),
-            host_config: Some(HostConfig {
-                port_bindings: Some(ports),
-                network_mode: Some(bridge.name.clone()),
-                dns: some(dns.servers),
-                dns_search: some(dns.searches),
-                dns_options: some(dns.options),
-                cap_drop: Some(vec!["ALL".to_string()]),
-                readonly_rootfs: Some(true),
-                // Tasks that start again after the engine need it.
-                restart_policy: Some(RestartPolicy {
-                    name: Some(RestartPolicyNameEnum::UNLESS_STOPPED),
-                    maximum_retry_count: None,
-                }),
-                ..HostConfig::default()
+        let exposed_ports = exposed(&ports);
+        let mut body = self.idle_container(HostConfig {
+            port_bindings: Some(ports),
+            network_mode: Some(bridge.name.clone()),
+            dns: some(dns.servers),
+            dns_search: some(dns.searches),
+            dns_options: some(dns.options),
+            // Tasks that start again after the engine need it.
+            restart_policy: Some(RestartPolicy {
+                name: Some(RestartPolicyNameEnum::UNLESS_STOPPED),
+                maximum_retry_count: None,
             }),
-            ..ContainerCreateBody::default()
+            ..HostConfig::default()
+        });
+        let labels = body.labels.get_or_insert_default();
+        labels.insert(labels::ALLOC.to_string(), wanted.alloc.to_string());
+        ContainerCreateBody {
+            hostname: Some(wanted.hostname.clone()).filter(|name| !name.is_empty()),
+            exposed_ports,
+            ..body
         }
     }
 

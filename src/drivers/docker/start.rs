@@ -9,6 +9,7 @@ use super::auth::Reference;
 use super::create::{self, CreateRequest};
 use super::engine::EngineError;
 use super::inspect::Inspect;
+use super::node_bridge::NodeBridge;
 use super::{Inner, labels, sources};
 use crate::{DriverState, EventSink, StartError, TaskHandle, TaskSpec};
 use tumen_env::real::host_files;
@@ -59,12 +60,16 @@ impl Inner {
         // Refuse what this node does not allow before pulling an image.
         create.body().map_err(StartError::fatal)?;
         if create.needs_cluster_names() {
-            let bridge = self.node_bridge().await.map_err(|error| {
+            create.bridge = self.bridge_for_task().await.map_err(|error| {
                 StartError::recoverable(format!(
                     "Failed to create the network of the node: {error}"
                 ))
             })?;
-            create.bridge = Some(bridge).filter(|bridge| !bridge.dns.is_empty());
+        }
+        if (create.needs_cluster_names() || create.bridge.is_some() || create.looks_up_in_group())
+            && let Some(why) = self.lack_of_names().await
+        {
+            events.send(format!("Names of the cluster cannot be looked up: {why}"));
         }
         let name = create::name(&spec);
         self.creating.lock().insert(name.clone());
@@ -91,6 +96,19 @@ impl Inner {
             self.remove_image_later(&config.image);
         }
         result
+    }
+
+    /// The network for a task that looks up names of the cluster; `None`: the agent serves none there.
+    async fn bridge_for_task(&self) -> Result<Option<NodeBridge>, EngineError> {
+        self.node_bridge().await?;
+        if let Err(error) = self.probe_for_task().await {
+            tracing::warn!(target: "docker", %error, "could not probe the firewall");
+            self.check_bridge_again().await;
+        }
+        let bridge = self.node_bridge().await?;
+        let gateway = self.gateway.lock().clone();
+        let is_served = gateway.is_some_and(|gateway| gateway.is_served() != Some(false));
+        Ok(is_served.then_some(bridge))
     }
 
     /// Creates the container, after getting its image if necessary.
@@ -132,6 +150,14 @@ impl Inner {
             };
             // Again for each attempt: other tasks may have changed links in its paths.
             let mut body = create.body().map_err(CreateError::NotAllowed)?;
+            if let Some((abilities, host)) = self
+                .abilities
+                .lock()
+                .as_ref()
+                .zip(body.host_config.as_mut())
+            {
+                abilities.restrict(host);
+            }
             let engine = self.engine.process().await.map_err(CreateError::Engine)?;
             let opened = sources::prepare(&mut body, create.spec, &self.options, engine);
             opened.map_err(|error| CreateError::NotAllowed(error_chain(&error)))?;

@@ -190,6 +190,45 @@ async fn an_engine_that_does_not_respond_blocks_nothing() {
     assert_eq!(killed, Ok(Err(EngineError::timeout(RESPONSE_TIMEOUT))));
 }
 
+#[tokio::test]
+async fn a_rootless_engine_has_no_gateway_and_says_what_it_lacks() {
+    let (fake, dir) = (FakeEngine::new().await, tempfile::tempdir().unwrap());
+    let driver = driver_of(&fake, &dir);
+    let respond = |route: &str| match route {
+        "GET /info" => {
+            let info = r#"{"SecurityOptions": ["name=rootless"], "MemoryLimit": true, "CPUShares": false}"#;
+            (200, info.into())
+        }
+        _ => (
+            200,
+            r#"{"IPAM": {"Config": [{"Gateway": "172.18.0.1"}]}}"#.into(),
+        ),
+    };
+    let found = fake.serve(respond, driver.fingerprint()).await;
+    assert!(
+        found.healthy && found.description.contains("no limit of cpu ("),
+        "{found:?}"
+    );
+    let bridge = fake.serve(respond, driver.inner.node_bridge()).await;
+    assert_eq!(bridge.unwrap().gateway, None);
+}
+
+/// Threat: cleared-link
+#[tokio::test]
+async fn the_engine_deletes_directories_of_tasks_but_nothing_behind_their_links() {
+    let f = fixture!();
+    let dirs = f.script("").dirs;
+    let other = f.dir.path().join("other");
+    std::fs::create_dir_all(other.join("kept")).unwrap();
+    for link in [dirs.local.join("link"), f.root().join("link")] {
+        std::os::unix::fs::symlink(&other, link).unwrap();
+    }
+    f.driver.clear(dirs.dir()).await.unwrap();
+    assert!(dirs.task.is_file() && dirs.alloc.is_file());
+    assert!(other.join("kept").is_dir());
+    f.clean().await;
+}
+
 /// The path was valid before the pull; a sibling task creates the link during it.
 #[tokio::test]
 async fn a_link_created_during_a_pull_is_refused() {

@@ -3,15 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OnceCell, mpsc};
 
+use super::firewall::Blocked;
+use super::gateway::{BridgeGateway, Link};
 use super::namespace::has_interface;
 use super::program::{Programs, Route};
 use super::rules::Translation;
-use super::{NetworkOptions, conntrack, resolver, rules};
+use super::{NetworkOptions, conntrack, rules};
 use crate::{NetworkSpec, SharedNetwork, TaskPort};
 use tumen_env::blocking;
 use tumen_env::real::host_files;
@@ -52,7 +56,9 @@ pub(super) struct Bridge {
     members: Mutex<BTreeMap<AllocId, Member>>,
     /// Set once the interface exists. That for IPv4 is the first.
     subnets: OnceCell<Vec<IpRange>>,
-    name_servers: OnceCell<Vec<String>>,
+    gateway: OnceCell<BridgeGateway>,
+    /// Whether the kernel has taken the rules for probes.
+    can_probe: AtomicBool,
     /// The rules that the kernel was given last.
     rules: tokio::sync::Mutex<String>,
 }
@@ -72,7 +78,8 @@ impl Bridge {
             gateways,
             members: Mutex::new(members),
             subnets: OnceCell::new(),
-            name_servers: OnceCell::new(),
+            gateway: OnceCell::new(),
+            can_probe: AtomicBool::new(false),
             rules: tokio::sync::Mutex::default(),
         }
     }
@@ -104,14 +111,58 @@ impl Bridge {
         Ok(member)
     }
 
-    /// Makes sure that the bridge exists with the rules for its members. Returns their name servers.
-    pub(super) async fn prepare(&self) -> io::Result<&Vec<String>> {
+    /// Makes sure that the bridge exists with the rules for its members, and that names are served.
+    pub(super) async fn prepare(&self) -> io::Result<()> {
         if self.apply_rules().await? {
             self.forget_stale_connections().await;
         }
-        let gateway = address(&self.subnets().await?[0], GATEWAY)?;
-        let serve = || resolver::serve(&*self.programs.clock, &self.gateways, gateway);
-        Ok(self.name_servers.get_or_init(serve).await)
+        let subnet = &self.subnets().await?[0];
+        let link = Link {
+            interface: self.name.clone(),
+            subnet: subnet.to_string(),
+            gateway: address(subnet, GATEWAY)?,
+        };
+        let serve = async || {
+            self.apply_probe_rules().await;
+            BridgeGateway::serve(self.programs.clock.clone(), &self.gateways, link).await
+        };
+        self.gateway.get_or_init(serve).await;
+        Ok(())
+    }
+
+    /// They have a table of their own: a kernel that cannot reject packets still runs the bridge.
+    async fn apply_probe_rules(&self) {
+        let subnet = self.subnets.get().and_then(|subnets| subnets.first());
+        let Some(gateway) = subnet.and_then(|subnet| subnet.nth(GATEWAY)) else {
+            return;
+        };
+        let rules = rules::of_probe(&self.name, gateway);
+        let applied = self.programs.nft(None, &rules).await;
+        self.can_probe.store(applied.is_ok(), Ordering::Relaxed);
+        if let Err(error) = applied {
+            tracing::info!(target: "client.network", %error, "cannot probe whether packets are forwarded");
+        }
+    }
+
+    /// Probes the firewall from the namespaces of members.
+    pub(super) async fn check_firewall(&self, namespaces: &[PathBuf]) {
+        if let Some(gateway) = self.gateway.get() {
+            let with_forwarding = self.can_probe.load(Ordering::Relaxed);
+            gateway.check(namespaces, with_forwarding).await;
+        }
+    }
+
+    pub(super) fn blocked(&self) -> Option<Blocked> {
+        self.gateway.get()?.blocked()
+    }
+
+    /// The name servers that its members reach now.
+    pub(super) fn dns(&self) -> Dns {
+        let servers = self.gateway.get().map(BridgeGateway::name_servers);
+        Dns {
+            servers: servers.unwrap_or_default(),
+            ..Dns::default()
+        }
     }
 
     /// Connects the namespace of a member, and fills in its addresses.
@@ -121,7 +172,7 @@ impl Bridge {
         member: &Member,
         network: &mut SharedNetwork,
     ) -> io::Result<Dns> {
-        let servers = self.prepare().await?.clone();
+        self.prepare().await?;
         let (bridge, outer, inner) = (&self.name, veth(alloc), NetworkStatus::INTERFACE);
         let mut inside = format!("link set lo up\nlink set {inner} up\n");
         for subnet in self.subnets().await? {
@@ -144,10 +195,9 @@ impl Bridge {
         );
         self.programs.ip(None, &outside).await?;
         self.programs.ip(Some(&network.namespace), &inside).await?;
-        Ok(Dns {
-            servers,
-            ..Dns::default()
-        })
+        self.check_firewall(std::slice::from_ref(&network.namespace))
+            .await;
+        Ok(self.dns())
     }
 
     /// Removes the interface and the rules of a member.
@@ -170,6 +220,7 @@ impl Bridge {
         }
         tracing::warn!(target: "client.network", bridge = self.name, "restoring lost firewall rules");
         self.programs.nft(None, &rules).await?;
+        self.apply_probe_rules().await;
         self.forget_stale_connections().await;
         Ok(())
     }
@@ -192,7 +243,8 @@ impl Bridge {
         if !self.members.lock().is_empty() || !has_interface(&self.name)? {
             return Ok(());
         }
-        self.programs.nft(None, &rules::delete(&self.name)).await?;
+        let delete = rules::delete(&self.name) + &rules::delete(&rules::probe_table(&self.name));
+        self.programs.nft(None, &delete).await?;
         self.delete_interface(&self.name).await
     }
 

@@ -15,16 +15,18 @@ use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use super::bridge::{Bridge, Member};
 use super::cni::{Attachment, Cni};
+use super::gateway::WITNESSES_MAX;
 use super::program::Programs;
 use super::{NetworkOptions, namespace, resolver, transparent};
 use crate::{NetworkSpec, NodeFacts, SharedNetwork};
 use tumen_env::Clock;
 use tumen_env::real::host_files::{self, on_thread};
 use tumen_model::cluster::node::{CNI_ATTRIBUTE, NFTABLES_ATTRIBUTE};
+use tumen_model::scheduling::resources::Dns;
 use tumen_model::{AllocId, Allocation};
 use tumen_rpc::Gateway;
 
-/// How often lost rules are restored, and failed removals repeated.
+/// How often lost rules are restored, the firewall is probed, and failed removals repeated.
 const MAINTAIN_INTERVAL: Duration = Duration::from_secs(5);
 const RECORD_FILE: &str = "network.json";
 
@@ -48,6 +50,18 @@ struct Record {
     network: SharedNetwork,
     link: Link,
     is_complete: bool,
+    /// Known once a task has joined in this run of the agent.
+    #[serde(skip)]
+    resolv_conf: Option<ResolvConf>,
+}
+
+/// The name servers of a network.
+#[derive(Clone)]
+struct ResolvConf {
+    /// The settings of the job.
+    own: Dns,
+    /// What the file has; `None`: what an earlier run wrote.
+    written: Option<Dns>,
 }
 
 /// What connects a namespace.
@@ -130,6 +144,12 @@ impl HostNetworks {
             Some((Link::Cni(_), network)) => network,
             Some((Link::Bridge(_), network)) => {
                 self.bridge.prepare().await?;
+                if let Some(record) = self.records.lock().get_mut(&alloc.id) {
+                    let own = wanted.dns.clone().unwrap_or_default();
+                    record
+                        .resolv_conf
+                        .get_or_insert(ResolvConf { own, written: None });
+                }
                 network
             }
             None => {
@@ -157,6 +177,7 @@ impl HostNetworks {
             network,
             link,
             is_complete,
+            resolv_conf: None,
         };
         self.save(alloc.id, &record).await?;
         let network = &mut record.network;
@@ -170,10 +191,11 @@ impl HostNetworks {
             Link::Bridge(member) => self.bridge.connect(alloc.id, member, network).await?,
             Link::Cni(attachment) => self.cni.add(alloc.id, attachment, network).await?,
         };
-        // Written in place: a container may have mounted it.
-        let dns = resolver::merge(wanted.dns.clone().unwrap_or_default(), offered);
-        let (file, text) = (network.resolv_conf.clone(), dns.resolv_conf());
-        on_thread(move || host_files::write_with_mode(file, text.as_bytes(), 0o644)).await?;
+        let own = wanted.dns.clone().unwrap_or_default();
+        let dns = resolver::merge(own.clone(), offered);
+        write_resolv_conf(network, &dns).await?;
+        let written = Some(dns);
+        record.resolv_conf = Some(ResolvConf { own, written });
         record.is_complete = true;
         self.save(alloc.id, &record).await?;
         Ok(record.network)
@@ -235,6 +257,7 @@ impl HostNetworks {
             if let Err(error) = self.bridge.restore_rules().await {
                 tracing::warn!(target: "client.network", %error, "could not restore firewall rules");
             }
+            self.follow_firewall().await;
             let ended = self.ended.lock().clone();
             for alloc in ended {
                 if let Err(error) = self.remove_if_ended(alloc).await {
@@ -244,11 +267,52 @@ impl HostNetworks {
         }
     }
 
+    /// Probes the firewall, and gives the members of the bridge the name servers that they reach now.
+    async fn follow_firewall(&self) {
+        let is_member =
+            |record: &Record| record.is_complete && matches!(record.link, Link::Bridge(_));
+        let (members, mut namespaces): (Vec<_>, Vec<_>) = {
+            let records = self.records.lock();
+            let members = records.iter().filter(|(_, record)| is_member(record));
+            members
+                .map(|(alloc, record)| (*alloc, record.network.namespace.clone()))
+                .unzip()
+        };
+        namespaces.truncate(WITNESSES_MAX);
+        self.bridge.check_firewall(&namespaces).await;
+        let offered = (!members.is_empty()).then(|| self.bridge.dns());
+        let offered = offered.unwrap_or_default();
+        for alloc in members {
+            if let Err(error) = self.renew_resolv_conf(alloc, offered.clone()).await {
+                tracing::warn!(target: "client.network", %alloc, %error, "could not change name servers");
+            }
+        }
+    }
+
+    async fn renew_resolv_conf(&self, alloc: AllocId, offered: Dns) -> io::Result<()> {
+        let _changing = self.lock(alloc).await;
+        let record = self.records.lock().get(&alloc).cloned();
+        let Some((network, Some(known))) = record.map(|r| (r.network, r.resolv_conf)) else {
+            return Ok(());
+        };
+        let dns = resolver::merge(known.own, offered);
+        if known.written.as_ref() != Some(&dns) {
+            write_resolv_conf(&network, &dns).await?;
+            let mut records = self.records.lock();
+            if let Some(known) = records.get_mut(&alloc).and_then(|r| r.resolv_conf.as_mut()) {
+                known.written = Some(dns);
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn attributes(&self) -> BTreeMap<String, String> {
         let networks = self.cni.networks().await.into_keys();
         let names = networks.map(|name| format!("{CNI_ATTRIBUTE}{name}"));
         let names = names.chain(Programs::are_installed().then(|| NFTABLES_ATTRIBUTE.to_string()));
-        names.map(|name| (name, "true".to_string())).collect()
+        let blocked = self.bridge.blocked().map(|blocked| blocked.attributes());
+        let names = names.map(|name| (name, "true".to_string()));
+        names.chain(blocked.unwrap_or_default()).collect()
     }
 
     pub(super) async fn detach(&self) {
@@ -299,6 +363,12 @@ pub async fn remove_networks_of(
         networks.remove(alloc).await?;
     }
     networks.bridge.remove_if_unused().await
+}
+
+/// Writes in place: a container may have mounted the file.
+async fn write_resolv_conf(network: &SharedNetwork, dns: &Dns) -> io::Result<()> {
+    let (file, text) = (network.resolv_conf.clone(), dns.resolv_conf());
+    on_thread(move || host_files::write_with_mode(file, text.as_bytes(), 0o644)).await
 }
 
 fn read_records(dir: &Path) -> BTreeMap<AllocId, Record> {

@@ -12,11 +12,16 @@
 mod bridge;
 mod cni;
 mod conntrack;
+pub mod firewall;
+pub(crate) mod gateway;
 mod host;
 pub mod namespace;
+mod probe;
 mod program;
 pub mod resolver;
 mod rules;
+#[cfg(test)]
+mod tests;
 mod transparent;
 
 use std::collections::BTreeMap;
@@ -145,7 +150,7 @@ impl Networks {
         }
     }
 
-    /// The attributes that tell the scheduler which networks this node can make.
+    /// The attributes that tell which networks this node can make, and what a firewall keeps from them.
     pub async fn attributes(&self) -> BTreeMap<String, String> {
         match &self.host {
             Some(host) => host.attributes().await,

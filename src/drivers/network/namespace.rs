@@ -27,12 +27,20 @@ pub(crate) fn of_process(pid: u32) -> Option<PathBuf> {
 /// id, which may be another process's by now, with the interfaces of the machine.
 pub(super) fn of_network(network: &SharedNetwork) -> Option<&Path> {
     let path = &network.namespace;
-    let is_of_container = || {
-        let cgroups = host_files::read_to_string(path.ancestors().nth(2)?.join("cgroup")).ok()?;
-        Some(cgroups.contains(&network.container))
-    };
-    let is_same = network.container.is_empty() || is_of_container() == Some(true);
+    let is_same = network.container.is_empty() || is_of_container(path, &network.container);
     (is_same && enter(path, || Ok(())).is_ok()).then_some(path)
+}
+
+/// The namespace of a container, if the agent sees its process under this id.
+pub(crate) fn of_container(container: &str, pid: i64) -> Option<PathBuf> {
+    let path = PathBuf::from(format!("/proc/{pid}/ns/net"));
+    is_of_container(&path, container).then_some(path)
+}
+
+fn is_of_container(namespace: &Path, container: &str) -> bool {
+    let process = namespace.ancestors().nth(2);
+    let cgroups = process.and_then(|dir| host_files::read_to_string(dir.join("cgroup")).ok());
+    cgroups.is_some_and(|cgroups| cgroups.contains(container))
 }
 
 /// Runs `work` on a thread in a namespace. Processes that it starts are in there, too.

@@ -34,6 +34,17 @@ pub(super) struct Route {
     pub(super) gateway: Option<IpAddr>,
 }
 
+/// A chain of nftables. Only those that the kernel calls have a hook and a policy.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Chain {
+    pub(super) family: String,
+    pub(super) table: String,
+    pub(super) name: String,
+    pub(super) hook: String,
+    pub(super) policy: String,
+}
+
 /// Finds a program in directories that are separated by colons.
 pub(super) fn find(dirs: &str, name: &str) -> io::Result<PathBuf> {
     let absolute = std::env::split_paths(dirs).filter(|dir| dir.is_absolute());
@@ -73,6 +84,17 @@ impl Programs {
             .system("ip", &["-json", "route"], namespace, "")
             .await?;
         Ok(serde_json::from_slice(&json)?)
+    }
+
+    /// The chains of all tables.
+    pub(super) async fn chains(&self) -> io::Result<Vec<Chain>> {
+        let json = self
+            .system("nft", &["--json", "list", "chains"], None, "")
+            .await?;
+        let listed: serde_json::Value = serde_json::from_slice(&json)?;
+        let items = listed["nftables"].as_array().into_iter().flatten();
+        let chains = items.filter_map(|item| Chain::deserialize(&item["chain"]).ok());
+        Ok(chains.collect())
     }
 
     async fn system(

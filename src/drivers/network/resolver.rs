@@ -1,43 +1,20 @@
 //! The name servers of tasks.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::LazyLock;
-use std::time::Duration;
 
 use regex::Regex;
-use tokio::sync::{mpsc, oneshot};
 
 use tumen_env::host::name_servers;
 use tumen_env::real::host_files;
-use tumen_env::{Clock, timeout};
 use tumen_model::scheduling::resources::Dns;
 use tumen_model::{ConfigValue, Task};
-use tumen_rpc::Gateway;
 
 /// The files that may list name servers which tasks reach: a local one hides its own behind the first.
 const RESOLV_CONFS: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
-/// How long a task waits until the agent's name server listens.
-const LISTEN_MAX: Duration = Duration::from_secs(10);
-
-/// Lets the agent's name server answer at the gateway of a bridge. Returns it and the name servers of
-/// the machine, or none if the agent has no name server.
-pub(crate) async fn serve(
-    clock: &dyn Clock,
-    gateways: &mpsc::Sender<Gateway>,
-    address: IpAddr,
-) -> Vec<String> {
-    let (served, serving) = oneshot::channel();
-    if gateways.send(Gateway { address, served }).await.is_err() {
-        return Vec::new();
-    }
-    // Somebody else may use the port. The next server is asked then.
-    drop(timeout(clock, LISTEN_MAX, serving).await);
-    [vec![address.to_string()], of_machine()].concat()
-}
 
 /// The name servers of the machine that other networks reach.
-fn of_machine() -> Vec<String> {
+pub(super) fn of_machine() -> Vec<String> {
     let listed = |path| {
         let text = host_files::read_to_string(path).unwrap_or_default();
         let reachable = name_servers(&text).filter(|server| !server.is_loopback());

@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::bridge::{GATEWAY, Member};
 use super::conntrack::Flow;
+use super::probe::{FORWARDING_PORT, OUTSIDE};
 use tumen_model::text::address::IpRange;
 
 /// Deletes a table, whether it exists or not.
@@ -66,6 +67,31 @@ pub(super) fn of_bridge<'a>(
                 type nat hook postrouting priority 100
                 oifname {name} ip saddr 127.0.0.0/8 masquerade
                 {masquerade}
+            }}
+        }}"
+        )
+}
+
+/// The name of the table of [`of_probe`].
+pub(super) fn probe_table(bridge: &str) -> String {
+    format!("{bridge}_probe")
+}
+
+/// Routes a probe as if it were for another machine, and rejects it once all firewalls have let it pass,
+/// with an error that none of them uses. Without this table it ends at the gateway.
+pub(super) fn of_probe(bridge: &str, gateway: IpAddr) -> String {
+    let table = probe_table(bridge);
+    let probe = format!("iifname {bridge} udp dport {FORWARDING_PORT} udp length 8");
+    delete(&table)
+        + &format!(
+            "table inet {table} {{
+            chain prerouting {{
+                type nat hook prerouting priority -101
+                {probe} ip daddr {gateway} dnat ip to {OUTSIDE}
+            }}
+            chain forward {{
+                type filter hook forward priority 1000
+                {probe} ip daddr {OUTSIDE} reject with icmp type prot-unreachable
             }}
         }}"
         )

@@ -76,6 +76,8 @@ impl NameServer {
                 tasks.spawn("dns gateway", async move {
                     server.serve_gateway(gateway, set).await
                 });
+            } else {
+                gateway.served.send(()).ok();
             }
         }
         tasks.wait_all().await;
@@ -89,6 +91,16 @@ impl NameServer {
                 Ok(()) => {
                     // The client may not wait any more.
                     gateway.served.send(()).ok();
+                    return;
+                }
+                // Waiting would not help, and dropping `served` says so.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    self.own.lock().remove(&gateway.address);
+                    tracing::warn!(
+                        target: "dns", %addr, %error,
+                        "tasks in bridge networks cannot look up services: run the agent as root, \
+                         or give it the capability CAP_NET_BIND_SERVICE"
+                    );
                     return;
                 }
                 Err(error) if !warned => {

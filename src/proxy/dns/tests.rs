@@ -296,7 +296,7 @@ async fn gateways_are_served_as_soon_as_their_port_is_free() {
         .send(Gateway { address, served })
         .await
         .unwrap();
-    serving.await.unwrap_err();
+    serving.await.unwrap();
     world.tasks.shutdown().await;
 }
 

@@ -10,7 +10,9 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     (
         "plugin.docker.config.endpoint",
-        Supported("The address of the Docker engine. Default: `DOCKER_HOST`, or the local socket."),
+        Supported(
+            "The address of the Docker engine. Default: `DOCKER_HOST`, or the local socket, also a rootless one.",
+        ),
     ),
     (
         "plugin.docker.config.auth.config",
@@ -234,7 +236,9 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     (
         "plugin.nomad-driver-podman.config.socket_path",
-        Supported("The socket of podman. Default `unix:///run/podman/podman.sock`."),
+        Supported(
+            "The socket of podman. Default `unix:///run/podman/podman.sock`, or without root the user's.",
+        ),
     ),
     (
         "plugin.nomad-driver-podman.config.socket.socket_path",

@@ -51,6 +51,16 @@ impl CreateRequest<'_> {
                 .is_none_or(|dns| dns.servers.is_empty())
     }
 
+    /// Whether the task looks up names of the cluster with the name servers that its group was given.
+    pub(in crate::docker) fn looks_up_in_group(&self) -> bool {
+        let has_own = self
+            .spec
+            .dns
+            .as_ref()
+            .is_some_and(|dns| !dns.servers.is_empty());
+        self.spec.uses_cluster_names && self.shared_network().is_some() && !has_own
+    }
+
     pub(super) fn network_mode(&self) -> String {
         match self.config.network_mode.as_str() {
             "" if let Some(network) = self.shared_network() => match self.options.kind {
