@@ -3,7 +3,7 @@
 mod http_server;
 mod peers;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};
@@ -34,6 +34,7 @@ use super::client_role::{self, ClientContext};
 use super::config::{Addrs, Config};
 use super::consul;
 use super::dirs::{self, Dirs};
+use super::doctor::{Doctor, Prober};
 use super::error::BuildError;
 use super::ingress;
 use super::join::Joiner;
@@ -54,6 +55,7 @@ use super::{VERSION, revision};
 pub struct Agent {
     pub(super) env: Env,
     bound: Addrs,
+    examined: Weak<LocalAgent>,
     /// Cancelled when an essential task has failed.
     pub(super) process: CancellationToken,
     pub(super) http: Subsystem,
@@ -127,6 +129,7 @@ impl Agent {
             .await?;
         let roles = (server.as_ref(), client.as_ref());
         let local = builder.local_agent(&gossip.0, &peers, roles, (acl, &permits));
+        let (examined, local): (_, Arc<dyn AgentApi>) = (Arc::downgrade(&local), local);
         let (own, process) = ((&builder.config, &builder.env), &builder.process);
         let name_server = client.as_ref().and_then(|client| {
             name_server::start(own, client, &node_api, &local, gateways, process)
@@ -150,6 +153,7 @@ impl Agent {
         let start_join = builder.config.join.once;
         let mut agent = Self {
             bound,
+            examined,
             http,
             rpc,
             gossip,
@@ -221,6 +225,13 @@ impl Agent {
         };
         if let Err(error) = client.drain(&*self.api, spec).await {
             tracing::warn!(target: "agent", %error, "leaving although the node is not drained");
+        }
+    }
+
+    /// Logs what `tumen doctor` finds. It looks at the real machine, so simulations leave it out.
+    pub(super) async fn log_findings(&self) {
+        if let Some(local) = self.examined.upgrade() {
+            local.log_findings().await;
         }
     }
 
@@ -420,7 +431,7 @@ impl Builder {
         peers: &Peers,
         (server, client): (Option<&RunningServer>, Option<&Client>),
         (acl, permits): (AclSwitch, &Permits),
-    ) -> Arc<dyn AgentApi> {
+    ) -> Arc<LocalAgent> {
         let components = Components {
             env: self.env.clone(),
             addrs: self.addrs,
@@ -439,7 +450,21 @@ impl Builder {
             acl,
             permits: permits.clone(),
         };
-        Arc::new(LocalAgent::new(&self.config, components))
+        let doctor = Doctor {
+            env: self.env.clone(),
+            config: Arc::new(self.config.clone()),
+            data_dir: self.dirs.root.clone(),
+            prober: Prober::new(
+                self.env.clone(),
+                gossip.clone(),
+                self.pool.clone(),
+                self.addrs,
+            ),
+            client: client.cloned(),
+            tls: self.tls.clone(),
+            turn: tokio::sync::Mutex::default(),
+        };
+        Arc::new(LocalAgent::new(&self.config, components, doctor))
     }
 
     /// On servers of secure clusters.

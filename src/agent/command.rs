@@ -1,11 +1,14 @@
-//! The commands `tumen agent` and `tumen config validate`.
+//! The commands `tumen agent`, `tumen config validate`, and `tumen doctor` without an agent.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use tumen_client::Client;
+use tumen_dto::doctor::Report;
 use tumen_env::faults::{control, cpu};
 use tumen_env::real::{self, raise_file_limit};
 use tumen_env::telemetry::log::{Format, Level};
@@ -15,7 +18,8 @@ use tumen_model::error_chain;
 use super::build::Agent;
 use super::config::flags::AgentArgs;
 use super::config::settings::{self, Settings};
-use super::config::{self, Config, HostInfo};
+use super::config::{self, Config, ConfigErrors, HostInfo};
+use super::doctor;
 use super::log_outputs::LogOutputs;
 use super::notify;
 use super::output::{GatedWriter, describe, print_error, print_line};
@@ -77,6 +81,17 @@ pub fn validate(paths: &[String]) -> u8 {
             1
         }
     }
+}
+
+/// Examines this machine for an agent with these files; without any, for one in dev mode.
+pub async fn examine_machine(paths: &[PathBuf]) -> Result<Report, ConfigErrors> {
+    let args = AgentArgs {
+        config: paths.to_vec(),
+        dev: paths.is_empty().then_some(true),
+        ..AgentArgs::default()
+    };
+    let config = load(&args).and_then(|(settings, _)| configure(&settings));
+    Ok(doctor::examine_machine(&Env::real(), &config.map_err(ConfigErrors)?).await)
 }
 
 /// Loads the settings from the arguments and their files; also returns the names of these files.
@@ -238,7 +253,12 @@ async fn run_once(
         }
     };
     notify::ready();
-    let end = wait_for_stop(&agent, signals, reload, output).await;
+    let examination = Box::pin(agent.log_findings());
+    let end = tokio::select! {
+        biased;
+        end = wait_for_stop(&agent, signals, reload, output) => end,
+        end = examination.then(|()| std::future::pending()) => end,
+    };
     reload.client = None;
     let (leave, message) = match end {
         StopReason::Interrupt => (config.leave_on_interrupt, "==> Caught signal: interrupt"),

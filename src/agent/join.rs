@@ -114,7 +114,7 @@ impl Joiner {
         let mut last = JoinError::NoAddress {
             addr: addr.to_owned(),
         };
-        for at in self.resolve(addr).await? {
+        for at in resolve(&self.env, addr).await? {
             match self.join_at(at).await {
                 Ok(joined) => return Ok(joined),
                 Err(error) => last = error,
@@ -137,18 +137,6 @@ impl Joiner {
                 }
             }
         }
-    }
-
-    async fn resolve(&self, addr: &str) -> Result<Vec<SocketAddr>, JoinError> {
-        let mut found = Vec::new();
-        for target in targets(addr, &[SERF_PORT, RPC_PORT]) {
-            let resolved = self.env.net.resolve(&target).await;
-            found.extend(resolved.map_err(|source| JoinError::Resolve {
-                addr: addr.to_owned(),
-                source,
-            })?);
-        }
-        Ok(found)
     }
 
     /// Joins through the member with this serf port, or through a server that the agent with this
@@ -228,6 +216,19 @@ impl Joiner {
             .filter(|r| r.region == self.federation.region());
         own.map(|r| r.rpc_addr).collect()
     }
+}
+
+/// The addresses that `addr` may stand for.
+pub(super) async fn resolve(env: &Env, addr: &str) -> Result<Vec<SocketAddr>, JoinError> {
+    let mut found = Vec::new();
+    for target in targets(addr, &[SERF_PORT, RPC_PORT]) {
+        let resolved = env.net.resolve(&target).await;
+        found.extend(resolved.map_err(|source| JoinError::Resolve {
+            addr: addr.to_owned(),
+            source,
+        })?);
+    }
+    Ok(found)
 }
 
 /// `host:port` with the port in `addr`, else with each of `ports`.

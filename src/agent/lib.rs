@@ -28,6 +28,7 @@ pub mod command;
 pub mod config;
 mod consul;
 mod dirs;
+mod doctor;
 mod error;
 mod ingress;
 mod ingress_file;

@@ -1,7 +1,7 @@
 //! Provides this agent's information, members and keyring to `http` and to other agents.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +17,9 @@ use tumen_env::{Env, LogRing, Metrics};
 use tumen_federation::Federation;
 use tumen_gossip::{Gossip, GossipError};
 use tumen_model::cluster::workers::{WorkerConfig, WorkerStatus};
-use tumen_model::{Caller, Member, MemberStatus, Members};
+use tumen_model::{Caller, Member, MemberStatus, Members, Timestamp};
 use tumen_rpc as rpc;
+use tumen_rpc::reach::{AgentPorts, Reach};
 use tumen_rpc::{
     AgentApi, AgentError, AgentInfo, Health, Inspection, KeyringOp, KeyringReport, LogFrames,
     MemberTls, NodeError, Permits, Pool, RpcTls,
@@ -27,6 +28,7 @@ use tumen_server::Server;
 
 use super::acl::AclSwitch;
 use super::config::{Addrs, Config};
+use super::doctor::Doctor;
 use super::inspect::Inspector;
 use super::join::Joiner;
 use super::keys::AgentKeys;
@@ -75,7 +77,7 @@ pub(super) struct Components {
 
 impl LocalAgent {
     /// Collects the information that does not change while the agent runs.
-    pub(super) fn new(config: &Config, components: Components) -> Self {
+    pub(super) fn new(config: &Config, components: Components, doctor: Doctor) -> Self {
         let addrs = components.addrs;
         let settings = config.client.as_ref();
         let info = AgentInfo {
@@ -120,6 +122,7 @@ impl LocalAgent {
             },
             data_dir: components.data_dir.clone(),
             log_file: config.log_file.as_ref().map(|file| file.path.clone()),
+            doctor,
         };
         let info = Arc::new(info);
         Self {
@@ -129,6 +132,11 @@ impl LocalAgent {
             members: components.gossip.members(),
             components,
         }
+    }
+
+    /// Logs what `tumen doctor` finds once the agent has started.
+    pub(super) async fn log_findings(&self) {
+        self.inspector.doctor.log_findings(self).await;
     }
 
     fn raft(&self, consensus: &Consensus) -> Section {
@@ -493,7 +501,19 @@ impl AgentApi for LocalAgent {
     }
 
     fn inspect(&self, what: Inspection) -> BoxFuture<'_, Result<LogFrames, NodeError>> {
-        self.inspector.inspect(what).boxed()
+        self.inspector.inspect(what, self).boxed()
+    }
+
+    fn time(&self) -> Option<Timestamp> {
+        Some(Timestamp(self.components.env.clock.wall()))
+    }
+
+    fn probe(&self, ports: AgentPorts, sender: IpAddr) -> BoxFuture<'_, Result<Reach, AgentError>> {
+        self.inspector
+            .doctor
+            .prober
+            .probe_for(ports, sender)
+            .boxed()
     }
 
     fn workers(&self) -> Option<WorkerStatus> {

@@ -46,7 +46,7 @@ pub(super) struct AgentTls {
 }
 
 /// The times at which certificates expire, by file.
-type Expiry = BTreeMap<PathBuf, Timestamp>;
+pub(super) type Expiry = BTreeMap<PathBuf, Timestamp>;
 
 /// What the files contain, ready for use.
 struct Loaded {
@@ -76,11 +76,7 @@ impl AgentTls {
             rpc,
             expiry: Arc::new(Mutex::new(loaded.expiry)),
             env: env.clone(),
-            warn_before: if config.secure {
-                config.certificate_ttl / 4
-            } else {
-                WARN_BEFORE
-            },
+            warn_before: warn_before(config),
             secure: config.secure.then(|| config.tls.clone()),
         })
     }
@@ -124,6 +120,10 @@ impl AgentTls {
                 () = self.env.clock.sleep(CHECK_INTERVAL) => {}
             }
         }
+    }
+
+    pub(super) fn expiry(&self) -> Expiry {
+        self.expiry.lock().clone()
     }
 
     /// A warning for each certificate that expires soon or has expired.
@@ -222,20 +222,36 @@ pub(super) fn is_reloaded(key: &str) -> bool {
     name.is_some_and(|name| !matches!(name, "http" | "rpc"))
 }
 
+/// How long before it expires a certificate is reported.
+pub(super) fn warn_before(config: &Config) -> Duration {
+    if config.secure {
+        config.certificate_ttl / 4
+    } else {
+        WARN_BEFORE
+    }
+}
+
 fn warnings(expiry: &Expiry, now: Timestamp, warn_before: Duration) -> Vec<String> {
+    let each = expiry.iter();
+    each.filter_map(|(path, expires)| warning(path, *expires, now, warn_before))
+        .collect()
+}
+
+pub(super) fn warning(
+    path: &Path,
+    expires: Timestamp,
+    now: Timestamp,
+    warn_before: Duration,
+) -> Option<String> {
     const DAY: i64 = 24 * 3600 * 1_000_000_000;
     let soon = i64::try_from(warn_before.as_nanos()).unwrap_or(i64::MAX);
-    let warning = |(path, expires): (&PathBuf, &Timestamp)| {
-        let left = expires.0.saturating_sub(now.0);
-        let path = path.display();
-        match left / DAY {
-            _ if left <= 0 => Some(format!("the certificate in {path} has expired")),
-            _ if left > soon => None,
-            0 => Some(format!("the certificate in {path} expires within a day")),
-            days => Some(format!("the certificate in {path} expires in {days} days")),
-        }
-    };
-    expiry.iter().filter_map(warning).collect()
+    let (left, path) = (expires.0.saturating_sub(now.0), path.display());
+    match left / DAY {
+        _ if left <= 0 => Some(format!("the certificate in {path} has expired")),
+        _ if left > soon => None,
+        0 => Some(format!("the certificate in {path} expires within a day")),
+        days => Some(format!("the certificate in {path} expires in {days} days")),
+    }
 }
 
 #[cfg(test)]

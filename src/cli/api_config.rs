@@ -127,6 +127,11 @@ impl ApiConfig {
         }
     }
 
+    /// Whether the agent is on this machine.
+    pub fn is_local(&self) -> bool {
+        matches!(&self.endpoint, Endpoint::Tcp { host, .. } if is_loopback(host))
+    }
+
     /// The base URL.
     pub fn url(&self) -> String {
         match &self.endpoint {

@@ -14,7 +14,7 @@ const WIDTH: usize = 90;
 
 /// The commands that the overview lists first.
 const COMMON: &[&str] = &[
-    "demo", "run", "stop", "status", "why", "alloc", "job", "node", "agent", "testnet",
+    "demo", "run", "stop", "status", "why", "doctor", "alloc", "job", "node", "agent", "testnet",
 ];
 
 /// The commands of Nomad Enterprise that are not supported.

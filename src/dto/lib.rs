@@ -28,6 +28,7 @@ pub mod client;
 pub mod convert;
 pub mod deployment;
 pub mod diff;
+pub mod doctor;
 pub mod eval;
 pub mod explain;
 pub mod job;

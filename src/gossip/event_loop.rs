@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     core::{Actions, Core},
+    echo,
     handle::{Handle, Request},
     keyring::{Keyring, SEAL},
     push_pull,
@@ -121,8 +122,13 @@ impl EventLoop {
 
     async fn datagram(&mut self, bytes: &[u8], from: SocketAddr) {
         self.count("in", bytes.len());
-        let now = self.env.clock.now();
-        let actions = self.core.datagram(bytes, from, false, now);
+        let actions = match echo::reply(bytes) {
+            Some(reply) => Actions {
+                datagrams: vec![(from, reply.to_vec())],
+                ..Actions::default()
+            },
+            None => self.core.datagram(bytes, from, false, self.env.clock.now()),
+        };
         self.perform(actions).await;
     }
 

@@ -12,6 +12,7 @@
 //! | `records`, `member_list` | the records that agents publish; the members with their status |
 //! | `local_member` | updates of the own record, leaves, forced leaves |
 //! | `local_health` | how far this member can trust its own failure detection |
+//! | `echo` | whether UDP reaches a member, and up to which size |
 //! | `keyring` | encryption |
 
 #![cfg_attr(
@@ -24,6 +25,7 @@
 
 mod core;
 mod digest;
+mod echo;
 mod event_loop;
 mod handle;
 mod handshake;
@@ -152,6 +154,7 @@ impl Bound {
             Gossip {
                 env,
                 handle,
+                bound: self.addr,
                 members: watched,
                 udp_blocked: udp_blocked_seen,
             },
@@ -165,6 +168,7 @@ impl Bound {
 pub struct Gossip {
     env: Env,
     handle: Handle,
+    bound: SocketAddr,
     members: watch::Receiver<Members>,
     udp_blocked: watch::Receiver<bool>,
 }
@@ -202,6 +206,12 @@ impl Gossip {
     /// The record of the agent with this serf address, without joining it.
     pub async fn identify(&self, addr: SocketAddr) -> Result<MemberRecord, PushPullError> {
         tcp::identify(&self.env, &self.handle, addr).await
+    }
+
+    /// The size of the largest IP packet, up to `mtu`, that reaches the agent with this serf address
+    /// over UDP; `None`: none does. Agents below format level 6 do not answer.
+    pub async fn largest_packet(&self, addr: SocketAddr, mtu: u16) -> io::Result<Option<u16>> {
+        echo::largest_packet(&self.env, self.bound.ip(), addr, mtu).await
     }
 
     /// Changes this agent's record and broadcasts it.

@@ -1,17 +1,18 @@
 //! The API of one agent: its configuration, gossip members, health and logs.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use super::reach::{AgentPorts, Reach};
 use super::{Inspection, LogFrames, NodeError};
 use tumen_env::{LogRing, Metrics};
 use tumen_model::cluster::workers::{WorkerConfig, WorkerStatus};
 use tumen_model::text::address::IpRange;
-use tumen_model::{Caller, Members, NodeId};
+use tumen_model::{Caller, Members, NodeId, Timestamp};
 
 /// One agent. `http` uses the one in its process, and reaches others over the pool.
 pub trait AgentApi: Send + Sync {
@@ -54,6 +55,14 @@ pub trait AgentApi: Send + Sync {
     fn logs(&self) -> &LogRing;
     /// Responds to an inspection. The right to it must have been checked.
     fn inspect(&self, what: Inspection) -> BoxFuture<'_, Result<LogFrames, NodeError>>;
+    /// The time on its wall clock, if it tells.
+    fn time(&self) -> Option<Timestamp> {
+        None
+    }
+    /// Probes the ports of the agent that asks for it from the address `sender`.
+    fn probe(&self, _: AgentPorts, _sender: IpAddr) -> BoxFuture<'_, Result<Reach, AgentError>> {
+        Box::pin(async { Err(AgentError::Failed("it probes no ports".to_owned())) })
+    }
     /// The scheduler workers; `None` if the agent is not a server.
     fn workers(&self) -> Option<WorkerStatus>;
     /// Changes the scheduler workers until the agent restarts.

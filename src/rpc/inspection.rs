@@ -8,6 +8,7 @@ use super::agent::AgentApi;
 use super::agent_log::{LogFrames, authorize};
 use super::api::{Api, ApiError};
 use super::node::NodeError;
+use tumen_model::level::UnitSince;
 use tumen_model::{Access, Caller};
 
 /// What an agent is asked for. The response is a stream of bytes. Append only.
@@ -32,13 +33,16 @@ pub enum Inspection {
         since: Duration,
         follow: bool,
     },
+    /// The findings of `tumen doctor`, as JSON.
+    #[serde(with = "UnitSince::<6>")]
+    Doctor,
 }
 
 impl Inspection {
     /// The right that it needs where access is controlled.
     pub fn access(&self) -> Access {
         match self {
-            Self::Host | Self::LogFile | Self::Journal { .. } => Access::ReadAgent,
+            Self::Host | Self::LogFile | Self::Journal { .. } | Self::Doctor => Access::ReadAgent,
             Self::CommandLine | Self::Cpu(_) | Self::TaskCounts | Self::Tasks => {
                 Access::ChangeAgent
             }
@@ -47,7 +51,7 @@ impl Inspection {
 
     /// Whether it needs `enable_debug` where access is not controlled.
     fn needs_debug(&self) -> bool {
-        !matches!(self, Self::LogFile | Self::Journal { .. })
+        !matches!(self, Self::LogFile | Self::Journal { .. } | Self::Doctor)
     }
 }
 

@@ -32,6 +32,7 @@ pub mod pool;
 mod pooled_conn;
 #[doc(hidden)]
 pub mod postcard_types;
+pub mod reach;
 mod remote;
 mod remote_agent;
 mod remote_node;
@@ -70,7 +71,7 @@ pub use node::{NodeApi, NodeError, NodeRequest, NodeResponse, Nodes};
 pub use permits::{AclStatus, Permits};
 pub use pool::Pool;
 pub use remote::{ForwardingApi, LeaderWatch, RemoteApi};
-pub use remote_agent::{keyring_at, keyring_for, members_at};
+pub use remote_agent::{keyring_at, keyring_for, members_at, probe_from, time_at};
 pub use remote_node::request_node;
 pub use remote_node::{RemoteNode, RemoteNodes};
 pub use root_keys::{RootKeyApi, fetch_root_key, send_root_key};

@@ -8,10 +8,11 @@ use super::{
     handshake::ConnKind,
     permits::Permits,
     pool::Pool,
+    reach::{AgentPorts, Reach},
     rights::Guarded,
     wire::{AgentRequest, AgentResponse, Permitted},
 };
-use tumen_model::{Caller, Member};
+use tumen_model::{Caller, Member, Timestamp};
 
 /// The members that the agent at an rpc address knows.
 pub async fn members_at(
@@ -22,7 +23,34 @@ pub async fn members_at(
     let request = Permitted::bare(AgentRequest::Members);
     match pool.call(addr, ConnKind::Agent, &request, limit).await? {
         AgentResponse::Members(members) => Ok(members),
-        AgentResponse::Keys(_) => Err(mismatch(addr)),
+        _ => Err(mismatch(addr)),
+    }
+}
+
+/// The time on the wall clock of the agent at an rpc address.
+pub async fn time_at(
+    pool: &Pool,
+    addr: SocketAddr,
+    limit: Duration,
+) -> Result<Timestamp, CallError> {
+    let request = Permitted::bare(AgentRequest::Time);
+    match pool.call(addr, ConnKind::Agent, &request, limit).await? {
+        AgentResponse::Time(Some(time)) => Ok(time),
+        _ => Err(mismatch(addr)),
+    }
+}
+
+/// Lets the agent at an rpc address probe the ports of this one.
+pub async fn probe_from(
+    pool: &Pool,
+    addr: SocketAddr,
+    own: AgentPorts,
+    limit: Duration,
+) -> Result<Result<Reach, AgentError>, CallError> {
+    let request = Permitted::bare(AgentRequest::Probe(own));
+    match pool.call(addr, ConnKind::Agent, &request, limit).await? {
+        AgentResponse::Reach(reach) => Ok(reach),
+        _ => Err(mismatch(addr)),
     }
 }
 
@@ -51,7 +79,7 @@ pub async fn keyring_for(
     };
     match pool.call(addr, ConnKind::Agent, &request, limit).await? {
         AgentResponse::Keys(result) => Ok(result),
-        AgentResponse::Members(_) => Err(mismatch(addr)),
+        _ => Err(mismatch(addr)),
     }
 }
 

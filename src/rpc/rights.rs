@@ -95,6 +95,8 @@ impl Guarded for AgentRequest {
         match self {
             // The gossip tells every agent the same.
             Self::Members => Needs::Nothing,
+            // An agent asks for itself when it starts. The targets of probes are limited.
+            Self::Time | Self::Probe(_) => Needs::Nothing,
             Self::Keyring(
                 KeyringOp::List | KeyringOp::Install(_) | KeyringOp::Use(_) | KeyringOp::Remove(_),
             ) => access(Access::ChangeAgent),

@@ -187,6 +187,10 @@ impl Service for AgentService {
                     AgentResponse::Members(self.agent.members().into_values().collect())
                 }
                 AgentRequest::Keyring(op) => AgentResponse::Keys(self.agent.keyring(op).await),
+                AgentRequest::Time => AgentResponse::Time(self.agent.time()),
+                AgentRequest::Probe(ports) => {
+                    AgentResponse::Reach(self.agent.probe(ports, request.peer.ip()).await)
+                }
             };
             encode(&request, "agent response", &response)
         }

@@ -11,11 +11,12 @@ use super::{
     api::{ApiError, Call, CallResponse, Query, QueryResponse},
     inspection::InspectionOpen,
     node::{ExecOpen, NodeError, StreamOpen},
+    reach::{AgentPorts, Reach},
 };
 use tumen_model::acl::permit::Permit;
 use tumen_model::cluster::root_key::RootKey;
-use tumen_model::level::{HintSince, VariantSince};
-use tumen_model::{Caller, Member};
+use tumen_model::level::{HintSince, UnitSince, VariantSince};
+use tumen_model::{Caller, Member, Timestamp};
 
 /// A request to an agent, with the permit of its caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +69,11 @@ pub enum AgentRequest {
     Members,
     /// → [`AgentResponse::Keys`]
     Keyring(KeyringOp),
+    /// → [`AgentResponse::Time`]
+    #[serde(with = "UnitSince::<6>")]
+    Time,
+    /// Probes the ports of the sender. → [`AgentResponse::Reach`]
+    Probe(#[serde(with = "VariantSince::<6>")] AgentPorts),
 }
 
 /// The response to an [`AgentRequest`].
@@ -75,6 +81,8 @@ pub enum AgentRequest {
 pub enum AgentResponse {
     Members(Vec<Member>),
     Keys(Result<Vec<String>, AgentError>),
+    Time(#[serde(with = "VariantSince::<6>")] Option<Timestamp>),
+    Reach(#[serde(with = "VariantSince::<6>")] Result<Reach, AgentError>),
 }
 
 /// Opens a stream. The first frame of the response is a [`StreamOpened`].

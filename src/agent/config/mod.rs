@@ -283,6 +283,12 @@ impl Config {
         Self::read(settings, Some(machine))
     }
 
+    /// Whether the agent is a client that may use a driver of which it has settings.
+    pub(super) fn allows_driver(&self, name: &str) -> bool {
+        let allowed = self.client.as_ref().map(|client| &client.drivers);
+        allowed.is_some_and(|list| list.as_ref().is_none_or(|l| l.iter().any(|d| d == name)))
+    }
+
     /// Validates `settings` as far as that is possible without their machine; returns the warnings.
     pub fn check(settings: &Settings) -> Result<Vec<String>, ConfigErrors> {
         Self::read(settings, None).map(|config| config.warnings)

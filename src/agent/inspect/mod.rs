@@ -9,10 +9,11 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 
+use super::doctor::Doctor;
 use tumen_env::Env;
 use tumen_model::text::secrets::is_secret_flag;
 use tumen_rpc::node::StreamFrame;
-use tumen_rpc::{Inspection, LogFrames, NodeError};
+use tumen_rpc::{AgentApi, Inspection, LogFrames, NodeError};
 
 /// The maximum size of a frame.
 const FRAME_BYTES: usize = 64 << 10;
@@ -27,12 +28,21 @@ pub(super) struct Inspector {
     pub id: String,
     pub data_dir: PathBuf,
     pub log_file: Option<PathBuf>,
+    pub doctor: Doctor,
 }
 
 impl Inspector {
-    pub(super) async fn inspect(&self, what: Inspection) -> Result<LogFrames, NodeError> {
+    pub(super) async fn inspect(
+        &self,
+        what: Inspection,
+        agent: &dyn AgentApi,
+    ) -> Result<LogFrames, NodeError> {
         let content = match what {
             Inspection::Host => host::describe(self).await?,
+            Inspection::Doctor => {
+                let report = Box::pin(self.doctor.examine(agent)).await;
+                serde_json::to_vec(&report).map_err(|error| failed("write the findings", error))?
+            }
             Inspection::CommandLine => {
                 let words = std::env::args_os().map(|w| w.to_string_lossy().into_owned());
                 without_secrets(words).join("\0").into_bytes()

@@ -106,14 +106,7 @@ pub(super) async fn prepare(
         }
     }
     config.tls.rpc_upgrade_mode &= !files.is_required()?;
-    config.tls.optional_http = !config.tls.http;
-    config.tls.rpc = true;
-    config.tls.verify_server_hostname = true;
-    config.tls.issues_certificates = config.server.is_some();
-    config.tls.ca_file = Some(files.authority());
-    config.tls.public_ca_file = Some(files.public());
-    config.tls.cert_file = Some(files.agent());
-    config.tls.key_file = Some(files.agent());
+    use_files(env, &dirs.root, &mut config);
     if config.encrypt.is_none() {
         let text = files.read(&files.encrypt())?.text();
         let key = Key::parse(text.lines().next().unwrap_or_default());
@@ -125,6 +118,19 @@ pub(super) async fn prepare(
         config.tls.plain_gossip = config.tls.rpc_upgrade_mode;
     }
     Ok(config)
+}
+
+/// Lets TLS use the files of a member in its data directory.
+pub(super) fn use_files(env: &Env, data_dir: &std::path::Path, config: &mut Config) {
+    let files = Files::new(env, data_dir);
+    config.tls.optional_http = !config.tls.http;
+    config.tls.rpc = true;
+    config.tls.verify_server_hostname = true;
+    config.tls.issues_certificates = config.server.is_some();
+    config.tls.ca_file = Some(files.authority());
+    config.tls.public_ca_file = Some(files.public());
+    config.tls.cert_file = Some(files.agent());
+    config.tls.key_file = Some(files.agent());
 }
 
 /// The agents that were removed, as far as this one knew when it last ran.

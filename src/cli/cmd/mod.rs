@@ -38,6 +38,7 @@ mod data_dir;
 mod debug;
 pub mod demo;
 pub mod deployment;
+mod doctor;
 pub mod eval;
 pub mod fmt;
 pub mod job;
@@ -77,6 +78,7 @@ commands! {
         DemoApp(demo::AppArgs) => demo::app,
         Status(status::StatusArgs) => status::status,
         Why(why::WhyArgs) => why::why,
+        Doctor(doctor::DoctorArgs) => doctor::doctor,
         Top(top::TopArgs) => top::top,
         /// Run, change and inspect jobs
         #[command(subcommand)]

@@ -196,7 +196,7 @@ fn log_text(task: &TaskWhy) -> String {
 }
 
 /// Wraps `text` at [`WIDTH`]. The first line is indented by `indent`, the others by two more.
-fn wrapped(indent: &str, text: &str) -> String {
+pub(super) fn wrapped(indent: &str, text: &str) -> String {
     let mut lines = String::new();
     let mut line = indent.to_owned();
     let mut empty = true;

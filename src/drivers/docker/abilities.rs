@@ -3,7 +3,7 @@
 use bollard::models::HostConfig;
 use serde::Deserialize;
 
-use super::engine::EngineError;
+use super::engine::{Engine, EngineError};
 use super::{EngineKind, Inner};
 
 const ROOTLESS: &str = "rootless: tasks cannot look up names of the cluster";
@@ -13,7 +13,7 @@ pub(super) struct Abilities {
     /// Its networks are then in a namespace of its own.
     pub(super) is_rootless: bool,
     /// The controllers of cgroups that its containers lack.
-    lacking: Vec<&'static str>,
+    pub(super) lacking: Vec<&'static str>,
 }
 
 /// The part of `/info` that tells.
@@ -43,6 +43,37 @@ struct PodmanHost {
 }
 
 impl Abilities {
+    pub(super) async fn of(
+        engine: &Engine,
+        kind: EngineKind,
+        info: &Reported,
+    ) -> Result<Self, EngineError> {
+        let mut options = info.security_options.iter().flatten();
+        let is_rootless = options.any(|option| option == "name=rootless");
+        let mut has = [
+            ("cpu", info.cpu_shares),
+            ("cpuset", info.cpu_set),
+            ("memory", info.memory_limit),
+            ("pids", info.pids_limit),
+        ];
+        if is_rootless && kind == EngineKind::Podman {
+            let own: PodmanInfo = engine.get("/v4.0.0/libpod/info").await?;
+            let controllers = own.host.cgroup_controllers.unwrap_or_default();
+            for (name, has) in &mut has {
+                *has = Some(controllers.iter().any(|controller| controller == name));
+            }
+        }
+        // With root, only the controller for memory is commonly turned off.
+        let counts = |name: &str| is_rootless || name == "memory";
+        let lacking = has
+            .into_iter()
+            .filter(|(name, has)| *has == Some(false) && counts(name));
+        Ok(Self {
+            is_rootless,
+            lacking: lacking.map(|(name, _)| name).collect(),
+        })
+    }
+
     /// `Healthy`, with what tasks do not get.
     pub(super) fn description(&self) -> String {
         let lacking = self.lacking.join(", ");
@@ -89,30 +120,7 @@ impl Inner {
     }
 
     pub(super) async fn learn_abilities(&self, info: &Reported) -> Result<Abilities, EngineError> {
-        let mut options = info.security_options.iter().flatten();
-        let is_rootless = options.any(|option| option == "name=rootless");
-        let mut has = [
-            ("cpu", info.cpu_shares),
-            ("cpuset", info.cpu_set),
-            ("memory", info.memory_limit),
-            ("pids", info.pids_limit),
-        ];
-        if is_rootless && self.options.kind == EngineKind::Podman {
-            let own: PodmanInfo = self.engine.get("/v4.0.0/libpod/info").await?;
-            let controllers = own.host.cgroup_controllers.unwrap_or_default();
-            for (name, has) in &mut has {
-                *has = Some(controllers.iter().any(|controller| controller == name));
-            }
-        }
-        // With root, only the controller for memory is commonly turned off.
-        let counts = |name: &str| is_rootless || name == "memory";
-        let lacking = has
-            .into_iter()
-            .filter(|(name, has)| *has == Some(false) && counts(name));
-        let found = Abilities {
-            is_rootless,
-            lacking: lacking.map(|(name, _)| name).collect(),
-        };
+        let found = Abilities::of(&self.engine, self.options.kind, info).await?;
         *self.abilities.lock() = Some(found.clone());
         Ok(found)
     }

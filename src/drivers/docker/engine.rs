@@ -212,6 +212,15 @@ impl Engine {
         }
     }
 
+    /// Why the engine's socket cannot be opened, and the group that owns it.
+    pub(super) async fn socket_error(&self) -> Option<(io::ErrorKind, String)> {
+        let Endpoint::Unix(path) = &self.endpoint else {
+            return None;
+        };
+        let error = UnixStream::connect(path).await.err()?;
+        Some((error.kind(), group_of(path)))
+    }
+
     fn unreachable(&self, error: &io::Error) -> EngineError {
         let (title, start) = (self.kind.title(), self.kind.start_command());
         EngineError::Unreachable(match (&self.endpoint, error.kind()) {

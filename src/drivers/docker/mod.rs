@@ -40,6 +40,7 @@ mod socket;
 mod sources;
 mod start;
 mod stats;
+mod survey;
 #[cfg(test)]
 mod tests;
 
@@ -72,6 +73,7 @@ use images::Images;
 use node_bridge::NodeBridge;
 pub use options::{DockerOptions, EngineKind};
 use pull::Puller;
+pub use survey::{Survey, SurveyError};
 use tumen_env::files::alloc_dir::AllocDir;
 use tumen_env::real::host_files;
 use tumen_env::{Clock, TaskSet, timeout};

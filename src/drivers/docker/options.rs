@@ -32,7 +32,7 @@ impl EngineKind {
     }
 
     /// The name of the product.
-    pub(super) fn product(self) -> &'static str {
+    pub fn product(self) -> &'static str {
         match self {
             Self::Docker => "Docker",
             Self::Podman => "podman",

@@ -127,3 +127,16 @@ async fn fifty_members_find_each_other_and_detect_every_failure() {
     nodes.pop();
     all_see(&nodes, "the death of a machine", 44, 6.0).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn echoes_tell_a_lossy_link_from_one_without_udp() {
+    let world = SimWorld::new(31);
+    let nodes = cluster(&world, 2).await;
+    let largest = async || nodes[0].gossip.largest_packet(nodes[1].addr, 1500).await;
+    world.network().lose(10);
+    for _ in 0..20 {
+        assert_eq!(largest().await.unwrap(), Some(1500));
+    }
+    world.network().block_udp("m2");
+    assert_eq!(largest().await.unwrap(), None);
+}

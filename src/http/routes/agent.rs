@@ -38,6 +38,7 @@ pub(super) async fn agent(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> 
         "reload" => reload(ctx).await,
         "monitor/export" => inspection::export(ctx).await,
         "host" => inspection::host(ctx).await,
+        "doctor" => inspection::doctor(ctx).await,
         "schedulers" => workers::list(ctx),
         "schedulers/config" => workers::config(ctx),
         _ if let Some(action) = tail.strip_prefix("keyring/") => keyring(ctx, action).await,
@@ -51,7 +52,7 @@ fn access(ctx: &Ctx, tail: &str) -> Option<Access> {
     match tail {
         "health" => None,
         "self" | "members" | "monitor" | "schedulers" => Some(Access::ReadAgent),
-        "host" | "monitor/export" => Some(Access::ReadAgent),
+        "host" | "doctor" | "monitor/export" => Some(Access::ReadAgent),
         "servers" | "schedulers/config" if !ctx.is_put() => Some(Access::ReadAgent),
         _ => Some(Access::ChangeAgent),
     }

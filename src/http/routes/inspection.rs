@@ -1,4 +1,4 @@
-//! `/v1/agent/host`, `/v1/agent/pprof/…` and `/v1/agent/monitor/export`, of any agent.
+//! `/v1/agent/{host,doctor}`, `/v1/agent/pprof/…` and `/v1/agent/monitor/export`, of any agent.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use crate::context::Ctx;
 use crate::error::HttpError;
 use crate::{identity, respond};
 use tumen_dto::agent::HostDataResponse;
+use tumen_dto::doctor::Report;
 use tumen_model::NodeId;
 use tumen_model::text::duration;
 use tumen_rpc::{Inspection, InspectionOpen, LogFrames};
@@ -33,6 +34,15 @@ pub(super) async fn host(ctx: &Ctx) -> Result<Response, HttpError> {
         data.agent_id = node.to_string();
     }
     ctx.plain_json(&data)
+}
+
+/// `/v1/agent/doctor`
+pub(super) async fn doctor(ctx: &Ctx) -> Result<Response, HttpError> {
+    ctx.require_get()?;
+    let json = read(ctx, Inspection::Doctor).await?;
+    let report: Report = serde_json::from_slice(&json)
+        .map_err(|error| HttpError::failed(format!("could not read the findings: {error}")))?;
+    ctx.plain_json(&report)
 }
 
 /// `/v1/agent/pprof/<name>`

@@ -2,6 +2,7 @@
 
 mod copied_values;
 mod debug;
+mod doctor;
 mod events;
 mod inspection;
 mod jobs;
