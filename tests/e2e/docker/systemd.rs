@@ -83,4 +83,25 @@ fn a_machine_with_systemd_is_added_changed_and_removed() {
     first.run(&["tumen", "node", "remove", "-force", &id]);
     assert_eq!(nodes(), serde_json::json!([]));
     assert!(add(&["-sudo"]).contains("systemd-second is ready: node "));
+
+    // The machine gets a package, which is used as soon as the copy is gone.
+    let package = "cp /usr/local/bin/tumen /usr/bin/ && mkdir -p /usr/lib/systemd/system && \
+                   sed s,/usr/local/bin,/usr/bin, /etc/systemd/system/tumen.service \
+                   >/usr/lib/systemd/system/tumen.service";
+    second.run(&["sh", "-c", package]);
+    assert!(add(&["-sudo"]).contains("instead of the program of its package"));
+    second.run(&["sh", "-c", "systemctl stop tumen; rm /usr/local/bin/tumen"]);
+    assert!(add(&["-sudo"]).contains("runs the program of its package (Tumen v"));
+    let unit = second.run(&[
+        "systemctl",
+        "show",
+        "tumen",
+        "-p",
+        "ExecStart,UnitFileState",
+    ]);
+    assert!(
+        unit.contains("path=/usr/bin/tumen ") && unit.contains("=enabled"),
+        "{unit}"
+    );
+    assert_eq!(second.run(&["ls", "/usr/local/bin"]), "");
 }

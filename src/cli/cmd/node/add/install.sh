@@ -1,4 +1,5 @@
-# Installs the uploaded program, joins if there is a $config, and starts the agent.
+# Installs the uploaded $program, joins if there is a $config, and starts the agent. Without a $unit,
+# that of the package is used.
 set -eu
 data=/var/lib/tumen
 log=/var/log/tumen.log
@@ -13,9 +14,12 @@ stop() {
   fi
 }
 
-if [ -e /usr/local/bin/tumen.new ]; then
-  /usr/local/bin/tumen.new version >/dev/null # if it lacks a library, it says so
-  mv -f /usr/local/bin/tumen.new /usr/local/bin/tumen
+if [ -e "$program.new" ]; then
+  "$program.new" version >/dev/null || { # if it lacks a library, it says so
+    rm "$program.new"
+    exit 1
+  }
+  mv -f "$program.new" "$program"
 fi
 if [ -n "$config" ]; then
   stop
@@ -33,16 +37,21 @@ if [ -n "$config" ]; then
 fi
 
 if has_systemd; then
-  printf '%s' "$unit" >/etc/systemd/system/tumen.service
+  own=/etc/systemd/system/tumen.service
+  if [ -n "$unit" ]; then
+    printf '%s' "$unit" >$own
+  elif grep -qs '^ExecStart=/usr/local/bin/tumen ' $own; then
+    rm $own # its program is gone
+  fi
   systemctl daemon-reload
-  systemctl enable --quiet tumen
+  systemctl reenable --quiet tumen
   systemctl restart tumen || {
     journalctl -u tumen -n 20 --no-pager -o cat >&2
     exit 1
   }
 else
   stop
-  setsid /usr/local/bin/tumen agent -config=/etc/tumen.d </dev/null >>$log 2>&1 &
+  setsid "$program" agent -config=/etc/tumen.d </dev/null >>$log 2>&1 &
   pid=$!
   echo $pid >/run/tumen.pid
   while [ ! -e "$data/tls/agent.pem" ]; do

@@ -2,10 +2,11 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use super::AddArgs;
+use super::elf::Glibc;
 use crate::error::CommandError;
 
 /// The exit code of ssh if it could not connect.
@@ -20,7 +21,14 @@ pub(super) struct Facts {
     pub(super) is_root: bool,
     /// For the program and for data, in KiB.
     pub(super) free: (u64, u64),
-    /// The SHA-256 hash of the installed program.
+    pub(super) glibc: Option<Glibc>,
+    /// Whether it lacks the dynamic loader that our program names.
+    pub(super) lacks_loader: bool,
+    /// What `tumen version` of an installed package says.
+    pub(super) package_version: String,
+    /// The SHA-256 hash of the program of that package.
+    pub(super) package: String,
+    /// That of the program that was copied to it.
     pub(super) program: String,
     /// That of the CA of its cluster, if it belongs to a secure one.
     pub(super) authority: String,
@@ -45,6 +53,10 @@ impl Facts {
                 "user" => facts.is_root = value == "0",
                 "free_program" => facts.free.0 = number,
                 "free_data" => facts.free.1 = number,
+                "glibc" => facts.glibc = Glibc::parse(value),
+                "lacks_loader" => facts.lacks_loader = true,
+                "package_version" => facts.package_version = text,
+                "package" => facts.package = text,
                 "program" => facts.program = text,
                 "authority" => facts.authority = text,
                 "token" => facts.token = text,
@@ -80,25 +92,23 @@ impl<'a> Machine<'a> {
     /// Runs a shell script as root. It is sent over the connection, because everybody may read the
     /// arguments of processes.
     pub(super) fn run(&self, script: &str) -> Result<String, CommandError> {
-        let mut ssh = self.ssh(&["sh", "-s"]);
-        ssh.stdin(Stdio::piped());
-        let mut child = self.spawn(&mut ssh)?;
-        if let Some(mut input) = child.stdin.take() {
-            // If that fails, ssh says why.
-            drop(input.write_all(script.as_bytes()));
-        }
-        self.output(child)
+        self.feed(&["sh", "-s"], script.as_bytes())
     }
 
     /// Writes a program to a file there.
-    pub(super) fn upload(&self, program: &Path, to: &str) -> Result<(), CommandError> {
-        let file = File::open(program).map_err(|error| {
-            CommandError::new(format!("Error reading `{}`: {error}", program.display()))
-        })?;
+    pub(super) fn upload(&self, program: &[u8], to: &str) -> Result<(), CommandError> {
         let write = format!("'mkdir -p ${{0%/*}} && cat >$0 && chmod 755 $0' {to}");
-        let mut ssh = self.ssh(&["sh", "-c", &write]);
-        let child = self.spawn(ssh.stdin(file))?;
-        self.output(child).map(drop)
+        self.feed(&["sh", "-c", &write], program).map(drop)
+    }
+
+    /// Runs a command with this input; returns its output.
+    fn feed(&self, command: &[&str], input: &[u8]) -> Result<String, CommandError> {
+        let mut child = self.spawn(self.ssh(command).stdin(Stdio::piped()))?;
+        if let Some(mut pipe) = child.stdin.take() {
+            // If that fails, ssh says why.
+            drop(pipe.write_all(input));
+        }
+        self.output(child)
     }
 
     /// ssh to the machine, without the command to run there.

@@ -1,14 +1,18 @@
 //! `node add`: installs the agent on a machine over ssh, and lets it join a secure cluster.
 
+mod elf;
 mod machine;
+mod place;
+mod program;
+#[cfg(test)]
+mod tests;
 
-use std::io::Read as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use sha2::{Digest, Sha256};
-
 use self::machine::{Facts, Machine};
+use self::place::Place;
+use self::program::Program;
 use crate::api_config::GeneralFlags;
 use crate::context::Ctx;
 use crate::error::{CommandError, CommandResult, ErrorContext, OK};
@@ -56,7 +60,7 @@ pub struct AddArgs {
     /// Become root there with sudo
     #[arg(long)]
     sudo: bool,
-    /// Program to install [default: this one]
+    /// Program or tarball to install [default: the machine's package, else this program]
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
     #[command(flatten)]
@@ -85,9 +89,11 @@ fn add_with(ctx: &mut Ctx, args: &AddArgs, client: &Client, made: &TokenJson) ->
             "Error reading the join token of the cluster: {error}"
         ))
     })?;
-    let program = Program::read(args.binary.as_deref())?;
+    let program = Program::read(args.binary.as_deref()).map_err(|error| {
+        CommandError::new(format!("Error reading the program to install: {error}"))
+    })?;
     let machine = Machine::new(args)?;
-    let facts = Facts::parse(&machine.run(CHECK)?);
+    let facts = Facts::parse(&machine.run(&check_script(&program))?);
     let problems = problems(&facts, &program, &token);
     if !problems.is_empty() {
         let list = problems.iter().map(|problem| format!("\n  * {problem}"));
@@ -96,7 +102,11 @@ fn add_with(ctx: &mut Ctx, args: &AddArgs, client: &Client, made: &TokenJson) ->
         return Err(CommandError::new(text));
     }
     let is_member = !facts.authority.is_empty() && is_known(client, &facts)?;
-    let is_current = facts.program == program.hash;
+    let place = Place::choose(&facts, &program);
+    if let Some(remark) = place.remark(&facts) {
+        ctx.println(remark);
+    }
+    let is_current = place == Place::Package || facts.program == program.hash;
     if is_member && is_current && facts.running {
         ctx.println(format!("{} is a member already", facts.name));
     } else {
@@ -106,11 +116,11 @@ fn add_with(ctx: &mut Ctx, args: &AddArgs, client: &Client, made: &TokenJson) ->
                 program.path.display(),
                 args.machine
             ));
-            machine.upload(&program.path, "/usr/local/bin/tumen.new")?;
+            machine.upload(&program.content, &format!("{}.new", place.path()))?;
         }
         ctx.println("Starting the agent");
         let joining = (!is_member).then_some((&token, made));
-        let said = machine.run(&install_script(joining))?;
+        let said = machine.run(&install_script(place, joining))?;
         if !said.trim().is_empty() {
             ctx.println(said.trim());
         }
@@ -127,77 +137,22 @@ fn add_with(ctx: &mut Ctx, args: &AddArgs, client: &Client, made: &TokenJson) ->
     Ok(OK)
 }
 
-/// The program to install.
-struct Program {
-    path: PathBuf,
-    hash: String,
-    /// In KiB.
-    size: u64,
-    /// As `uname` calls it; `None`: unknown.
-    architecture: Option<&'static str>,
-}
-
-impl Program {
-    fn read(given: Option<&Path>) -> Result<Self, CommandError> {
-        let path = given.map_or_else(std::env::current_exe, |path| Ok(path.to_owned()));
-        let read = path.and_then(|path| {
-            let mut file = std::fs::File::open(&path)?;
-            let (mut hash, mut buffer, mut size) = (Sha256::new(), vec![0; 1 << 20], 0);
-            let mut architecture = None;
-            loop {
-                let read = file.read(&mut buffer)?;
-                if read == 0 {
-                    break;
-                }
-                if size == 0 {
-                    architecture = elf_architecture(&buffer[..read]);
-                }
-                size += read as u64;
-                hash.update(&buffer[..read]);
-            }
-            let hash = hash.finalize().iter().map(|b| format!("{b:02x}")).collect();
-            Ok(Self {
-                path,
-                hash,
-                size: size >> 10,
-                architecture,
-            })
-        });
-        read.map_err(|error: std::io::Error| {
-            CommandError::new(format!("Error reading the program to install: {error}"))
-        })
-    }
-}
-
-/// The architecture in the header of a program.
-fn elf_architecture(header: &[u8]) -> Option<&'static str> {
-    match header.get(18..20)? {
-        [62, 0] => Some("x86_64"),
-        [183, 0] => Some("aarch64"),
-        _ => None,
-    }
-}
-
 /// Everything that keeps the machine from becoming a member.
 fn problems(facts: &Facts, program: &Program, token: &JoinToken) -> Vec<String> {
     let mut problems = Vec::new();
     if facts.system != "Linux" {
         problems.push(format!("it runs {}, not Linux", facts.system));
     }
-    if let Some(built_for) = program.architecture
-        && facts.architecture != built_for
-    {
-        let text = "name a program for it with -binary";
-        let found = &facts.architecture;
-        problems.push(format!(
-            "its architecture is {found}, not {built_for}: {text}"
-        ));
+    let mut size = 0;
+    if Place::choose(facts, program) == Place::Copy {
+        problems.extend(place::mismatch(facts, program));
+        size = program.content.len() as u64 >> 10;
     }
     if !facts.is_root {
         problems.push("the user is not root: connect as root, or use -sudo".to_owned());
     }
     let needed = [
-        (facts.free.0, program.size, "/usr/local/bin"),
+        (facts.free.0, size, "/usr/local/bin"),
         (facts.free.1, DATA_MIN, "/var/lib"),
     ];
     for (free, needed, dir) in needed {
@@ -225,15 +180,29 @@ fn problems(facts: &Facts, program: &Program, token: &JoinToken) -> Vec<String> 
     problems
 }
 
+/// A line of a shell script that sets a variable.
+fn set(name: &str, value: &str) -> String {
+    format!("{name}='{}'\n", value.replace('\'', r"'\''"))
+}
+
+/// The script that prints the [`Facts`].
+fn check_script(program: &Program) -> String {
+    let loader = program.needs.loader.as_deref().unwrap_or_default();
+    set("loader", loader) + CHECK
+}
+
 /// The script that installs the agent. `joining`: the token, unless the machine is a member already.
-fn install_script(joining: Option<(&JoinToken, &TokenJson)>) -> String {
-    let unit = UNIT.replace("/usr/bin/tumen", "/usr/local/bin/tumen");
+fn install_script(place: Place, joining: Option<(&JoinToken, &TokenJson)>) -> String {
+    let unit = match place {
+        Place::Package => String::new(),
+        Place::Copy => UNIT.replace(place::PACKAGED, place.path()),
+    };
     let (config, token) = match joining {
         Some((token, made)) => (config(token, &made.id), made.token.as_str()),
         None => (String::new(), ""),
     };
-    let set = |name: &str, value: &str| format!("{name}='{}'\n", value.replace('\'', r"'\''"));
     let variables = [
+        set("program", place.path()),
         set("unit", &unit),
         set("config", &config),
         set("token", token),
@@ -304,62 +273,5 @@ fn wait_until_ready(
                 .hint("Look at its log there: journalctl -u tumen, or /var/log/tumen.log."));
         }
         client.sleep(POLL_INTERVAL);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn token(server: bool) -> JoinToken {
-        JoinToken {
-            authority: [0xab; 32],
-            secret: [1; 16],
-            server,
-            servers: vec!["10.0.0.1:4647".parse().unwrap()],
-        }
-    }
-
-    #[test]
-    fn everything_that_is_wrong_with_a_machine_is_named() {
-        let program = Program {
-            path: PathBuf::new(),
-            hash: String::new(),
-            size: 50 << 10,
-            architecture: Some("x86_64"),
-        };
-        let good = "system=Linux\narchitecture=x86_64\nname=a\nuser=0\nfree_program=900000\n\
-                    free_data=900000\nprogram=\nsystemd=yes\nrunning=\n";
-        let facts = Facts::parse(good);
-        assert!(facts.systemd && !facts.running && facts.name == "a");
-        assert_eq!(problems(&facts, &program, &token(false)), [""; 0]);
-
-        let bad = "system=Linux\narchitecture=aarch64\nname=a\nuser=1000\nfree_program=10240\n\
-                   free_data=102400\nauthority=77\ntaken=4647\nrunning=\n";
-        let mut token = token(false);
-        token.servers = vec!["127.0.0.1:4647".parse().unwrap()];
-        let found = problems(&Facts::parse(bad), &program, &token).join("\n");
-        let expected = "\
-            its architecture is aarch64, not x86_64: name a program for it with -binary\n\
-            the user is not root: connect as root, or use -sudo\n\
-            /usr/local/bin has 10 MiB of free space, not 51 MiB\n\
-            /var/lib has 100 MiB of free space, not 257 MiB\n\
-            another program uses its port 4647\n\
-            it belongs to another secure cluster: stop its agent and delete /var/lib/tumen to let it \
-            join this one\n\
-            it cannot reach the servers, which are at a loopback address: set `advertise`, or another \
-            `bind_addr`, on the servers";
-        assert_eq!(found, expected);
-    }
-
-    #[test]
-    fn the_configuration_of_a_new_agent_needs_no_token_later() {
-        let text = config(&token(true), "0a1b");
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("tumen.hcl");
-        std::fs::write(&path, &text).unwrap();
-        let valid = tumen_agent::command::validate(&[path.display().to_string()]);
-        assert_eq!(valid, 0, "{text}");
-        assert!(!text.contains("tumen-join-"));
     }
 }
