@@ -195,8 +195,7 @@ impl ExecDriver {
         account: Option<&Account>,
         denied: &[String],
     ) -> BTreeMap<String, String> {
-        let mut env: BTreeMap<String, String> = std::env::vars_os()
-            .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
+        let mut env: BTreeMap<String, String> = users::agent_variables()
             .filter(|(name, _)| is_inherited(name, &self.options, denied))
             .collect();
         if self.kind.is_isolated() {
@@ -235,8 +234,7 @@ pub(super) fn referable_env(
         "HOME" | "USER" | "LOGNAME" | "SHELL" => is_other_user,
         _ => false,
     };
-    std::env::vars_os()
-        .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
+    users::agent_variables()
         .filter(|(name, _)| is_inherited(name, options, &denied) && !differs(name))
         .collect()
 }

@@ -85,6 +85,14 @@ pub fn agent_home() -> Option<PathBuf> {
         .map(PathBuf::from)
 }
 
+/// The variables of the agent that are text, with [`agent_home`] as `HOME`.
+pub(super) fn agent_variables() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os()
+        .filter(|(name, _)| name != "HOME")
+        .chain(agent_home().map(|home| ("HOME".into(), home.into())))
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+}
+
 /// A user in the lines of `/etc/passwd`, with the groups that initgroups(3) finds in `/etc/group`.
 fn among(users: &str, groups: &str, name: &str) -> Option<Account> {
     users.lines().find_map(|line| {

@@ -20,6 +20,11 @@ docker push --quiet "$image"
 docker rmi "$image"
 docker logout 127.0.0.1:5000
 
+configure raw_exec <<'HCL'
+plugin "raw_exec" {
+  config { enabled = true }
+}
+HCL
 start_service
 run_once() { # JOB, with the body of its task on stdin
   submit <<HCL
@@ -77,3 +82,14 @@ config {
 HCL
 await job_is clone complete
 await prints '^cloned$' logs_of clone t
+
+say "a task of the agent's user"
+run_once home <<'HCL'
+driver = "raw_exec"
+config {
+  command = "/usr/bin/printenv"
+  args    = ["HOME"]
+}
+HCL
+await job_is home 'complete|failed'
+await prints '^/root$' logs_of home t
