@@ -6,8 +6,8 @@ trap 'echo "FAILED at ${BASH_SOURCE[0]##*/}:$LINENO: $BASH_COMMAND" >&2' ERR
 mkdir -p /root/case
 cd /root/case
 
-# Seconds until `await` gives up. Emulation on a busy machine is slow.
-PATIENCE=${PATIENCE:-300}
+# Seconds of the guest until `await` gives up.
+PATIENCE=${PATIENCE:-180}
 
 say() { printf -- '-- %s (%s s)\n' "$1" "$SECONDS"; }
 
@@ -43,12 +43,19 @@ rebooted() { [ "${BOOTS:-0}" -gt 0 ]; }
 
 install_package() { dpkg --install /opt/tumen/tumen.deb >/dev/null; }
 
-# Asks the agent with curl, which starts much faster than the program.
+# Asks the agent with busybox, which starts much faster than the program or curl.
+get() { # PATH
+  busybox wget -q -O - --header "X-Nomad-Token: ${NOMAD_TOKEN-}" "${NOMAD_ADDR:-http://127.0.0.1:4646}/v1/$1"
+}
+
 api() { # PATH [JQ_FILTER]
-  curl -fsS -H "X-Nomad-Token: ${NOMAD_TOKEN-}" "${NOMAD_ADDR:-http://127.0.0.1:4646}/v1/$1" | jq -r "${2:-.}"
+  get "$1" | jq -r "${2:-.}"
 }
 
 node_is_ready() { prints '^ready$' api nodes '.[].Status'; }
+
+# The guest boots with one of its two cores, as a second one slows emulation down.
+use_both_cores() { echo 1 >/sys/devices/system/cpu/cpu1/online; }
 
 # Installs the package and starts the service, with the files that the case has put into /etc/tumen.d.
 start_service() {
@@ -78,6 +85,5 @@ job_is() { # JOB STATUS
 
 # The output of a task in the newest allocation of a job.
 logs_of() { # JOB TASK [stderr]
-  curl -fsS -H "X-Nomad-Token: ${NOMAD_TOKEN-}" \
-    "${NOMAD_ADDR:-http://127.0.0.1:4646}/v1/client/fs/logs/$(alloc_of "$1")?task=$2&type=${3:-stdout}&plain=true"
+  get "client/fs/logs/$(alloc_of "$1")?task=$2&type=${3:-stdout}&plain=true"
 }

@@ -54,9 +54,7 @@ HCL
 }
 
 ask() { # GROUP [PATH]
-  local address
-  address=$(api "allocation/$(running "$1")" '.AllocatedResources.Shared.Ports[0].HostIP')
-  curl -sS --max-time 30 "http://$address:${port_of[$1]}/${2-}"
+  busybox wget -q -T 30 -O - "http://127.0.0.1:${port_of[$1]}/${2-}"
 }
 
 # The id of the allocation of a group that runs.
@@ -66,6 +64,8 @@ running() { # GROUP
 
 tasks_serve() {
   local group
+  # The agent knows it, too.
+  prints '^4$' api job/tasks/allocations '[.[].TaskStates[]? | select(.State == "running")] | length' || return
   for group in "${!port_of[@]}"; do prints "^secret of $group\$" ask "$group" || return; done
 }
 
@@ -73,9 +73,8 @@ tasks_serve() {
 tasks_log() { # WORD
   local group
   for group in "${!port_of[@]}"; do
-    ask "$group" "$1" >/dev/null
-    await prints "url:/$1" curl -fsS \
-      "http://127.0.0.1:4646/v1/client/fs/logs/$(running "$group")?task=$group&type=stderr&plain=true"
+    ask "$group" "$1" 2>/dev/null || true # not found
+    await prints "url:/$1" get "client/fs/logs/$(running "$group")?task=$group&type=stderr&plain=true"
   done
 }
 
