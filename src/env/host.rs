@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 
 use tumen_model::cluster::cores::CoreSet;
 
-/// Properties of the machine. Only the free disk space changes while the agent runs.
+/// Properties of the machine. Only the free disk space and the GPUs change while the agent runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostFacts {
     pub hostname: String,
@@ -36,6 +36,8 @@ pub struct HostFacts {
     /// The name and address of the interface with the default route.
     pub default_interface: Option<(String, String)>,
     pub gpus: Vec<Gpu>,
+    /// Why there may be more GPUs than these.
+    pub gpu_problems: Vec<String>,
     /// The cores that this process may use, by NUMA node.
     pub numa: BTreeMap<u16, CoreSet>,
 }
@@ -59,7 +61,7 @@ impl HostFacts {
     }
 }
 
-/// An NVIDIA GPU.
+/// An NVIDIA GPU, or an instance of one that is divided (MIG).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gpu {
     pub uuid: String,
@@ -68,6 +70,8 @@ pub struct Gpu {
     pub driver_version: String,
     /// The maximum power; 0 if unknown.
     pub power_mw: u32,
+    /// Why it cannot be used.
+    pub problem: Option<String>,
 }
 
 /// Resource usage of the machine. Times count since boot.

@@ -132,6 +132,7 @@ mod tests {
             model: model.into(),
             attributes: [("memory".to_string(), memory.to_string())].into(),
             ids: ids.iter().map(ToString::to_string).collect(),
+            ..NodeDevices::default()
         }
     }
 

@@ -261,10 +261,13 @@ fn gpus(gpus: &[Gpu]) -> Vec<NodeDevices> {
                 kind: "gpu".to_string(),
                 model: gpu.model.clone(),
                 attributes,
-                ids: Vec::new(),
+                ..NodeDevices::default()
             }
         });
-        devices.ids.push(gpu.uuid.clone());
+        match &gpu.problem {
+            None => devices.ids.push(gpu.uuid.clone()),
+            Some(problem) => drop(devices.unhealthy.insert(gpu.uuid.clone(), problem.clone())),
+        }
     }
     models.into_values().collect()
 }
@@ -298,6 +301,7 @@ pub(crate) fn computed_class(node: &Node) -> String {
             model,
             attributes,
             ids,
+            unhealthy: _,
         } = devices;
         for text in [vendor, kind, model, &ids.len().to_string()] {
             add(text);
@@ -425,8 +429,14 @@ mod tests {
             memory_bytes: 16 << 30,
             driver_version: "550.54".to_string(),
             power_mw: 70_000,
+            problem: (uuid == "d").then(|| "it is lost".to_string()),
         };
-        let found = gpus(&[gpu("a", "T4"), gpu("b", "A10"), gpu("c", "T4")]);
+        let found = gpus(&[
+            gpu("a", "T4"),
+            gpu("b", "A10"),
+            gpu("c", "T4"),
+            gpu("d", "T4"),
+        ]);
         let models: Vec<_> = found.iter().map(|d| (&*d.model, d.ids.join(","))).collect();
         assert_eq!(
             models,
@@ -434,6 +444,7 @@ mod tests {
         );
         assert_eq!(found[0].attributes["memory"], "16384 MiB");
         assert_eq!(found[0].attributes["power"], "70 W");
+        assert_eq!(found[1].unhealthy["d"], "it is lost");
     }
 
     #[test]

@@ -5,6 +5,7 @@ pub(crate) mod core_partition;
 pub(crate) mod created_volumes;
 pub(crate) mod drain;
 pub mod fingerprint;
+mod gpu_log;
 pub(crate) mod host_stats;
 pub(crate) mod identity;
 pub(crate) mod meta;

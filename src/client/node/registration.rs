@@ -16,6 +16,7 @@ use tumen_rpc::api::{Api, ApiError, Op};
 
 use super::created_volumes::CreatedVolumes;
 use super::fingerprint;
+use super::gpu_log::GpuLog;
 use super::meta::NodeMeta;
 use super::signed_identity::NodeIdentity;
 use crate::servers::call_as;
@@ -146,7 +147,9 @@ impl NodeUpdater {
     pub(crate) async fn run(mut self, token: CancellationToken) {
         let mut meta_changes = self.meta.changes();
         let mut volume_changes = self.volumes.changes();
+        let mut gpu_log = GpuLog::default();
         loop {
+            gpu_log.update(&self.env.host.facts(&self.config.alloc_dir).await);
             tokio::select! {
                 biased;
                 () = token.cancelled() => return,

@@ -185,10 +185,12 @@ fn devices(devices: &NodeDevices) -> serde_json::Value {
         };
         (name.clone(), value)
     });
-    let instances = devices
-        .ids
-        .iter()
-        .map(|id| json!({"ID": id, "Healthy": true, "HealthDescription": "", "Locality": null}));
+    let healthy = devices.ids.iter().map(|id| (id, true, ""));
+    let unhealthy = devices.unhealthy.iter();
+    let unhealthy = unhealthy.map(|(id, reason)| (id, false, reason.as_str()));
+    let instances = healthy.chain(unhealthy).map(|(id, healthy, reason)| {
+        json!({"ID": id, "Healthy": healthy, "HealthDescription": reason, "Locality": null})
+    });
     json!({
         "Vendor": devices.vendor,
         "Type": devices.kind,

@@ -74,9 +74,11 @@ fn read_facts(dir: &Path) -> HostFacts {
     let disk = disk_usage(dir);
     let field = |from: &BTreeMap<String, String>, key: &str| from.get(key).cloned();
     let arch = name.machine().to_string_lossy().into_owned();
+    let (gpus, gpu_problems) = super::gpu::gpus();
     HostFacts {
-        gpus: super::gpu::gpus(),
         numa: numa(&cores, Path::new("/sys/devices/system/node")),
+        gpus,
+        gpu_problems,
         hostname: name.nodename().to_string_lossy().into_owned(),
         host_id: text("/etc/machine-id"),
         kernel_name: name.sysname().to_string_lossy().to_lowercase(),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::job::constraint::{Affinity, Constraint};
+use crate::level::HintSince;
 
 /// The devices of one model on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,7 +16,11 @@ pub struct NodeDevices {
     pub model: String,
     /// Values with their unit, such as `memory` = `16384 MiB`.
     pub attributes: BTreeMap<String, String>,
+    /// Those that tasks can be given.
     pub ids: Vec<String>,
+    /// The others by their ids, each with the reason.
+    #[serde(with = "HintSince::<6>")]
+    pub unhealthy: BTreeMap<String, String>,
 }
 
 /// The devices that a task requests. All of them are of one model.
