@@ -188,6 +188,9 @@ async fn serve(
     env.logs
         .install(level, format, outputs.with(output.clone()))
         .map_err(|e| failed(e.to_string()))?;
+    for problem in env.proxies.problems() {
+        tracing::warn!(target: "agent", %problem, "requests that need the HTTP proxy will fail");
+    }
     let ended = serve_until_stopped(args, settings, config, env, output).await;
     outputs.close().await;
     ended

@@ -8,6 +8,7 @@ use base64::Engine as _;
 
 use super::error::CommandError;
 use super::tls::{TlsClient, TlsFlags};
+use tumen_env::net::outgoing::Proxies;
 use tumen_model::text::address::join_host_port;
 
 /// The default address of the agent.
@@ -72,6 +73,7 @@ pub struct ApiConfig {
     pub region: Option<String>,
     pub token: Option<String>,
     basic: Option<String>,
+    pub(crate) proxies: Arc<Proxies>,
     /// Set if the address begins with `https`.
     pub tls: Option<TlsClient>,
     /// Set once the agent on this machine has responded that it speaks TLS.
@@ -105,6 +107,7 @@ impl ApiConfig {
             region: pick(&flags.region, "NOMAD_REGION"),
             token: pick(&flags.token, "NOMAD_TOKEN"),
             basic: env("NOMAD_HTTP_AUTH").filter(|v| !v.is_empty()),
+            proxies: Arc::new(Proxies::read(env)),
             tls,
             own_agent: Arc::default(),
         })

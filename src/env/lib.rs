@@ -49,6 +49,8 @@ pub struct Env {
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
     pub net: Arc<dyn Net>,
+    /// For HTTP requests that leave the cluster. The simulation has none.
+    pub proxies: Arc<net::outgoing::Proxies>,
     pub disk: Arc<dyn Disk>,
     pub stores: Arc<dyn Stores>,
     pub files: Arc<dyn AllocFs>,
@@ -74,6 +76,7 @@ impl Env {
         Self {
             entropy: Arc::new(real::RealEntropy),
             net: Arc::new(real::RealNet::default()),
+            proxies: Arc::new(net::outgoing::Proxies::of_process()),
             disk: Arc::new(real::RealDisk::new()),
             stores: Arc::new(real::RealStores),
             files: Arc::new(real::RealAllocFs),

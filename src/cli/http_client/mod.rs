@@ -3,9 +3,11 @@
 //! [`Client::get`] and its siblings build a [`Call`]. [`Call::send`] waits for the complete
 //! response, [`Call::stream`] only for its headers; the body has no timeout.
 
+mod connection;
 mod error;
 mod page;
 
+pub use connection::connect;
 pub use error::ApiError;
 pub use page::{PageFlags, next_page};
 
@@ -13,7 +15,6 @@ use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::rc::Rc;
@@ -27,22 +28,15 @@ use hyper::{Method, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::net::UnixStream;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-use super::api_config::{ApiConfig, Endpoint};
+use super::api_config::ApiConfig;
 use super::context::Out;
 use tumen_dto::{AUTHORITY_HEADER, WARNING_HEADER};
-use tumen_env::Conn;
-use tumen_env::net::http1;
-use tumen_model::text::address::join_host_port;
+use tumen_env::net::outgoing::Scheme;
+use tumen_env::net::{PROGRAM, http1};
 
-/// The longest path of a Unix socket, in bytes.
-const SOCKET_PATH_MAX: usize = 107;
-
-/// The connection timeout.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The response timeout, in addition to the wait of a blocking query.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -440,17 +434,18 @@ impl Call<'_> {
             cause,
         };
         let config = &self.client.config;
-        let connection = connect(config, &call).await?;
+        let (connection, route) = connection::open(config, &call, Scheme::Http).await?;
         let mut request = hyper::Request::builder()
             .method(self.method.clone())
             .uri(self.target())
             .header("Host", config.host())
-            .header("User-Agent", concat!("tumen/", env!("CARGO_PKG_VERSION")));
+            .header("User-Agent", PROGRAM);
         for (name, value) in config.headers().iter().chain(&self.headers) {
             request = request.header(name, value);
         }
         let request = request
             .body(Full::new(self.body.clone()))
+            .and_then(|request| route.address(request))
             .map_err(|e| failed(e.to_string()))?;
         let response = http1::send(connection, request, |driver| {
             tokio::spawn(driver);
@@ -458,6 +453,7 @@ impl Call<'_> {
         let response = timeout(self.timeout, response).await;
         match response {
             Ok(Ok(response)) => {
+                route.check(&response).map_err(|e| failed(e.to_string()))?;
                 let warnings = response.headers().get_all(WARNING_HEADER).iter();
                 let warnings = warnings.map(|w| String::from_utf8_lossy(w.as_bytes()).into_owned());
                 self.client.warnings.borrow_mut().extend(warnings);
@@ -492,81 +488,6 @@ fn status_error(status: StatusCode, body: &[u8]) -> ApiError {
     ApiError::Status {
         code: status.as_u16(),
         text: String::from_utf8_lossy(body).trim_end().to_owned(),
-    }
-}
-
-/// Opens a connection to the agent; `call` describes the request in errors.
-pub async fn connect(config: &ApiConfig, call: &str) -> Result<Conn, ApiError> {
-    let target = match &config.endpoint {
-        Endpoint::Tcp { host, port, .. } => format!("tcp {}", join_host_port(host, *port)),
-        Endpoint::Unix(path) => format!("unix {path}"),
-        Endpoint::Other(scheme) => {
-            return Err(ApiError::Scheme {
-                call: call.to_owned(),
-                scheme: scheme.clone(),
-            });
-        }
-    };
-    let dial = async {
-        match &config.endpoint {
-            Endpoint::Tcp { host, port, .. } => {
-                let stream = tokio::net::TcpStream::connect((host.as_str(), *port)).await?;
-                stream.set_nodelay(true)?;
-                Ok::<Conn, std::io::Error>(Box::new(stream))
-            }
-            Endpoint::Unix(path) => Ok(Box::new(connect_unix(path).await?) as Conn),
-            Endpoint::Other(_) => unreachable!("rejected above"),
-        }
-    };
-    let cause = match timeout(CONNECT_TIMEOUT, dial).await {
-        Ok(Ok(conn)) => return secure(config, call, conn).await,
-        Ok(Err(error)) => reason(&error),
-        Err(_) => format!("no connection within {}s", CONNECT_TIMEOUT.as_secs()),
-    };
-    Err(ApiError::Unreachable {
-        call: call.to_owned(),
-        target,
-        address: config.address.clone(),
-        cause,
-    })
-}
-
-/// Connects to a Unix socket. A path of more than 107 bytes, as tasks have them, must be shortened
-/// for the system.
-async fn connect_unix(path: &str) -> std::io::Result<UnixStream> {
-    let full = Path::new(path);
-    let (Some(dir), Some(name)) = (full.parent(), full.file_name()) else {
-        return UnixStream::connect(path).await;
-    };
-    if path.len() <= SOCKET_PATH_MAX {
-        return UnixStream::connect(path).await;
-    }
-    let dir = std::fs::File::open(dir)?;
-    let short = format!("/proc/self/fd/{}", dir.as_raw_fd());
-    UnixStream::connect(Path::new(&short).join(name)).await
-}
-
-/// Starts TLS if the address needs it.
-async fn secure(config: &ApiConfig, call: &str, conn: Conn) -> Result<Conn, ApiError> {
-    let Some(tls) = config.tls() else {
-        return Ok(conn);
-    };
-    match timeout(CONNECT_TIMEOUT, tls.connect(conn)).await {
-        Ok(Ok(conn)) => Ok(conn),
-        Ok(Err(error)) => Err(ApiError::tls(config, call, &error)),
-        Err(_) => Err(ApiError::Timeout {
-            call: call.to_owned(),
-            after: CONNECT_TIMEOUT,
-        }),
-    }
-}
-
-fn reason(error: &std::io::Error) -> String {
-    match error.kind() {
-        std::io::ErrorKind::ConnectionRefused => "connect: connection refused".to_owned(),
-        std::io::ErrorKind::NotFound => "connect: no such file or directory".to_owned(),
-        std::io::ErrorKind::PermissionDenied => "connect: permission denied".to_owned(),
-        _ => error.to_string(),
     }
 }
 

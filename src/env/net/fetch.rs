@@ -10,7 +10,8 @@ use hyper::{Method, Request, Response, StatusCode};
 use tokio_rustls::rustls::pki_types::ServerName;
 use url::{Position, Url, form_urlencoded};
 
-use super::http1;
+use super::outgoing::{Dialer, DirectFirst, Route, Scheme, Target};
+use super::{PROGRAM, http1};
 use crate::tls::{self, ClientConfig};
 use crate::{Conn, Env, timeout};
 use tumen_model::text::secrets::without_url_passwords;
@@ -27,6 +28,7 @@ pub struct Fetch<'a> {
     pub trust: Trust<'a>,
     pub redirects: Redirects,
     pub limits: Limits,
+    pub direct_first: DirectFirst,
 }
 
 /// Which servers are trusted with HTTPS.
@@ -124,20 +126,22 @@ impl Fetch<'_> {
     }
 
     async fn send_once(&self, env: &Env, url: &Url) -> Result<Response<Bytes>, String> {
-        let conn = self.connect(env, url).await?;
+        let (conn, route) = self.connect(env, url).await?;
         let host = &url[Position::BeforeHost..Position::AfterPort];
         let mut request = Request::builder()
             .method(&self.method)
             .uri(&url[Position::BeforePath..Position::AfterQuery])
             .header(HOST, host)
             .header(ACCEPT, "application/json")
-            .header(USER_AGENT, concat!("tumen/", env!("CARGO_PKG_VERSION")));
+            .header(USER_AGENT, PROGRAM);
         for (name, value) in &self.headers {
             request = request.header(name, value);
         }
         let request = request.body(Full::new(self.body.clone()));
+        let request = request.and_then(|request| route.address(request));
         let request = request.map_err(|error| error.to_string())?;
         let exchanged = http1::exchange(conn, request, async |response| {
+            route.check(&response).map_err(|error| error.to_string())?;
             let (parts, body) = response.into_parts();
             let body = Limited::new(body, self.limits.body).collect().await;
             let body = body.map_err(|error| format!("the response cannot be read: {error}"))?;
@@ -146,24 +150,20 @@ impl Fetch<'_> {
         exchanged.await.map_err(|error| error.to_string())?
     }
 
-    async fn connect(&self, env: &Env, url: &Url) -> Result<Conn, String> {
-        let host = url.host_str().unwrap_or_default();
-        let port = url.port_or_known_default().unwrap_or_default();
-        let found = env.net.resolve(&format!("{host}:{port}")).await;
-        let found = found.map_err(|error| format!("could not resolve `{host}`: {error}"))?;
-        let mut last = format!("`{host}` does not resolve to an address");
-        for address in found {
-            match env.net.connect(address, self.limits.time).await {
-                Ok(conn) if url.scheme() == "http" => return Ok(conn),
-                Ok(conn) => return self.secure(conn, host).await,
-                Err(error) => last = format!("could not connect to {address}: {error}"),
-            }
+    async fn connect(&self, env: &Env, url: &Url) -> Result<(Conn, Route), String> {
+        let target = Target::of(url).ok_or("it has no host")?;
+        // It ends before the whole request does, so that its error is the one that is reported.
+        let limit = self.limits.time.mul_f32(0.9);
+        let dialer = Dialer::new(env, self.direct_first);
+        let opened = dialer.connect(target, limit).await;
+        let (conn, route) = opened.map_err(|error| error.to_string())?;
+        match target.scheme {
+            Scheme::Https => Ok((self.secure(conn, target.host).await?, route)),
+            Scheme::Http | Scheme::WebSocket => Ok((conn, route)),
         }
-        Err(last)
     }
 
     async fn secure(&self, conn: Conn, host: &str) -> Result<Conn, String> {
-        let host = host.trim_matches(['[', ']']);
         let (config, name) = match &self.trust {
             Trust::Machine | Trust::Authorities([]) => (tls::of_machine(), host),
             Trust::Authorities(given) => {

@@ -2,6 +2,7 @@
 
 pub mod fetch;
 pub mod http1;
+pub mod outgoing;
 pub mod watch;
 
 use std::{io, net::SocketAddr, time::Duration};
@@ -16,6 +17,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 /// An open connection.
 pub type Conn = Box<dyn Stream>;
+
+/// The `User-Agent` of requests.
+pub const PROGRAM: &str = concat!("tumen/", env!("CARGO_PKG_VERSION"));
 
 /// The size of the largest datagram.
 pub const DATAGRAM_MAX: usize = 65_535;

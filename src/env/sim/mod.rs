@@ -99,6 +99,7 @@ impl SimWorld {
         Env {
             entropy: Arc::new(SimEntropy::named(self.seed, machine)),
             net: Arc::new(SimNet::new(self.network.clone(), machine)),
+            proxies: Arc::default(),
             disk: Arc::new(self.disk(machine)),
             stores: Arc::new(self.store(machine)),
             files: Arc::new(self.files(machine)),

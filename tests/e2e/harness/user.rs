@@ -12,12 +12,13 @@ use super::{Agent, observe};
 /// The program under test.
 pub const TUMEN: &str = env!("CARGO_BIN_EXE_tumen");
 
-/// A command that knows nothing of the clusters of whoever runs the tests.
+/// A command that knows nothing of the clusters and proxies of whoever runs the tests.
 pub(super) fn isolated(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
-        if text.starts_with("NOMAD_") || text.starts_with("VAULT_") {
+        let is_proxy = text.to_uppercase().ends_with("_PROXY");
+        if is_proxy || text.starts_with("NOMAD_") || text.starts_with("VAULT_") {
             command.env_remove(name);
         }
     }

@@ -323,7 +323,9 @@ pub(super) const KEYS: &[(&str, KeySupport)] = &[
     ),
     (
         "client.artifact.set_environment_variables",
-        Supported("The variables of the agent that it inherits, such as `HTTPS_PROXY,NO_PROXY`."),
+        Supported(
+            "The variables of the agent that it inherits, such as `SSL_CERT_FILE`. It gets those of the HTTP proxy anyway; naming one makes it use the proxy for private addresses, too.",
+        ),
     ),
     (
         "client.template.disable_file_sandbox",

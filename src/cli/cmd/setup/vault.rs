@@ -171,9 +171,10 @@ impl Vault {
         let token = env("VAULT_TOKEN").or_else(stored);
         let token = token.ok_or_else(|| missing("VAULT_TOKEN"))?;
         // The variables for the address and for TLS have the same names as Nomad's.
-        let of_vault = |name: &str| match name.strip_prefix("NOMAD_")? {
-            "TOKEN" | "NAMESPACE" | "REGION" | "HTTP_AUTH" => None,
-            rest => env(&format!("VAULT_{rest}")),
+        let of_vault = |name: &str| match name.strip_prefix("NOMAD_") {
+            Some("TOKEN" | "NAMESPACE" | "REGION" | "HTTP_AUTH") => None,
+            Some(rest) => env(&format!("VAULT_{rest}")),
+            None => env(name),
         };
         let config = ApiConfig::read(&GeneralFlags::default(), &of_vault)?;
         Ok(Self {

@@ -22,6 +22,7 @@ use tokio::process::Command;
 use tumen_drivers::task_env::TaskEnv;
 use tumen_drivers::{EventSink, TaskDirs, agent_home, user_ids};
 use tumen_env::files::alloc_fs::{AllocFs, FsError, RootedPath};
+use tumen_env::net::outgoing::PROXY_VARIABLES;
 use tumen_env::real::{Opened, host_files};
 use tumen_env::{Env, timeout};
 use tumen_model::error_chain;
@@ -67,6 +68,29 @@ impl Default for ArtifactOptions {
             variables: Vec::new(),
         }
     }
+}
+
+impl ArtifactOptions {
+    /// Whether the variables include a proxy that is set.
+    fn names_proxy(&self) -> bool {
+        let mut names = self.variables.iter();
+        names.any(|name| is_proxy_variable(name) && std::env::var_os(name).is_some())
+    }
+
+    /// The names of the variables that the processes get. Those of proxies are among them, unless the
+    /// configuration chooses.
+    fn inherited(&self) -> impl Iterator<Item = &str> {
+        let named = self.variables.iter().map(String::as_str);
+        let proxies = (!self.names_proxy()).then_some(PROXY_VARIABLES.as_flattened());
+        let named = named.filter(|name| !is_secret_variable(name));
+        named.chain(proxies.unwrap_or_default().iter().copied())
+    }
+}
+
+/// Whether the value of a variable is the URL of a proxy.
+fn is_proxy_variable(name: &str) -> bool {
+    let known = ["ALL_PROXY", "HTTP_PROXY", "HTTPS_PROXY"];
+    known.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
 /// The download of one artifact to a directory.
@@ -183,6 +207,7 @@ impl ArtifactDownloads<'_> {
             mode: artifact.mode,
             headers: resolved(&artifact.headers),
             insecure: artifact.insecure,
+            insists_on_proxy: options.names_proxy(),
             limits: options.limits,
             isolation: Isolation {
                 user: is_root.then(nobody),
@@ -216,7 +241,7 @@ impl ArtifactDownloads<'_> {
     /// Dropping the future ends the process, because its input ends.
     async fn run_process(&self, request: &Request, dir: &Path) -> Result<(), Failure> {
         let options = self.options;
-        let variables = options.variables.iter().filter(|n| !is_secret_variable(n));
+        let variables = options.inherited();
         let variables = variables.filter_map(|name| Some((name, std::env::var_os(name)?)));
         let mut child = Command::new(&options.program)
             .arg(FETCH_ARTIFACT)

@@ -19,6 +19,8 @@ pub(super) struct Request {
     pub(super) headers: BTreeMap<String, String>,
     /// Whether any TLS certificate is accepted.
     pub(super) insecure: bool,
+    /// Whether the configuration names a proxy's variable: then it is for private addresses, too.
+    pub(super) insists_on_proxy: bool,
     pub(super) limits: Limits,
     pub(super) isolation: Isolation,
     /// The host keys that the agent's user trusts, for Git over SSH.

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::Vault;
 use tumen_env::net::fetch::{Fetch, Limits, Redirects, Trust};
+use tumen_env::net::outgoing::DirectFirst;
 
 /// How long a request may take, and the longest response in bytes.
 const LIMITS: Limits = Limits {
@@ -92,6 +93,7 @@ impl Vault {
             // A server that is not the active one redirects to it.
             redirects: Redirects::WithinCluster,
             limits,
+            direct_first: DirectFirst::Always,
         };
         fetch.send(&self.env).await.map_err(VaultError::Unreachable)
     }

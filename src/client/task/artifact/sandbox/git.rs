@@ -8,9 +8,13 @@ use std::process::{Command, Stdio};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use url::Url;
 
+use super::transport;
 use super::unpack::tree_size;
+use crate::task::artifact::is_proxy_variable;
 use crate::task::artifact::request::{Failure, Request};
+use tumen_env::net::outgoing::{PROXY_VARIABLES, Target};
 
 /// Git's settings and keys, below the working directory.
 const HOME: &str = "home";
@@ -25,7 +29,8 @@ pub(super) fn clone(request: &Request, dir: &str) -> Result<(), Failure> {
         .join(HOME);
     let prepared = prepare(request, &home);
     prepared.map_err(|error| format!("could not write Git's settings: {error}"))?;
-    let git = |args: &[&str]| run(&home, args);
+    let proxies = proxy_variables(request);
+    let git = |args: &[&str]| run(&home, &proxies, args);
     let depth = source.depth.map(|depth| format!("--depth={depth}"));
     let mut args = vec!["clone", "--quiet"];
     if let Some(depth) = &depth {
@@ -108,9 +113,46 @@ fn netrc_word(text: &str) -> String {
     }
 }
 
-fn run(home: &Path, args: &[&str]) -> Result<(), Failure> {
+/// Makes curl, which reads the variables for Git, choose as a download does. It prefers the names in
+/// lower case, ignores `HTTP_PROXY`, and makes no exception for this machine.
+fn proxy_variables(request: &Request) -> Vec<(&'static str, String)> {
+    if request.insists_on_proxy {
+        return Vec::new();
+    }
+    let set = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let [http, https, (no_proxy, mut exceptions)] = PROXY_VARIABLES
+        .map(|[upper, lower]| (lower, set(upper).or(set(lower)).unwrap_or_default()));
+    let url = Url::parse(&request.source.url).ok();
+    let target = url.as_ref().and_then(Target::of);
+    let direct = target.filter(|target| transport::is_direct(request, *target));
+    // curl knows `*` only as the whole list.
+    if exceptions.trim() != "*" {
+        let own = ["localhost", "127.0.0.1", "::1"].into_iter();
+        for host in own.chain(direct.map(|target| target.host)) {
+            exceptions = format!("{host},{exceptions}");
+        }
+    }
+    vec![http, https, (no_proxy, exceptions)]
+}
+
+/// Git quotes the URL of a proxy that it cannot use, with its password.
+fn without_proxies(text: &str) -> String {
+    let all = std::env::vars_os();
+    let all = all.filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)));
+    let proxies = all.filter(|(name, _)| is_proxy_variable(name));
+    proxies.fold(text.to_owned(), |text, (_, url)| {
+        let rest = url.split_once("://").map_or(&*url, |(_, rest)| rest);
+        match rest.rsplit_once('@') {
+            Some((login, _)) if !login.is_empty() => text.replace(login, "redacted"),
+            _ => text,
+        }
+    })
+}
+
+fn run(home: &Path, proxies: &[(&str, String)], args: &[&str]) -> Result<(), Failure> {
     let output = Command::new("git")
         .args(args)
+        .envs(proxies.iter().cloned())
         .env("HOME", home)
         .env("TMPDIR", home)
         .env("GIT_CONFIG_GLOBAL", home.join("gitconfig"))
@@ -126,7 +168,7 @@ fn run(home: &Path, args: &[&str]) -> Result<(), Failure> {
     if output.status.success() {
         return Ok(());
     }
-    let text = String::from_utf8_lossy(&output.stderr);
+    let text = without_proxies(&String::from_utf8_lossy(&output.stderr));
     let text: String = text.trim().chars().take(OUTPUT_MAX).collect();
     Err(format!("git failed: {text}").into())
 }

@@ -3,23 +3,19 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read};
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ureq::http::{Response, StatusCode};
-use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
-use ureq::{Agent, Body, Error};
+use hyper::{Response, StatusCode};
 use url::Url;
 
 use super::archive::Archive;
 use super::compression::{Compression, Decoder};
 use super::process::{save, write_failed};
+use super::transport::{self, Body};
 use crate::task::artifact::request::{Failure, Request};
-use tumen_env::tls::provider;
 use tumen_model::job::artifact::percent_decoded;
 
-const CONNECT_MAX: Duration = Duration::from_secs(30);
 const REDIRECTS_MAX: usize = 10;
 /// The maximum size of a list of checksums or of objects.
 const TEXT_BYTES_MAX: u64 = 4 << 20;
@@ -63,22 +59,14 @@ pub(super) fn send(
     mut url: Url,
     mut headers: Headers,
 ) -> Result<Response<Body>, Failure> {
-    let (agent, first) = (agent(request), url.clone());
+    let first = url.clone();
     for _ in 0..=REDIRECTS_MAX {
         if let Some(login) = login_of(&url) {
             headers.entry("authorization".to_string()).or_insert(login);
             let removed = url.set_password(None).and(url.set_username(""));
             removed.map_err(|()| "the URL has no host".to_string())?;
         }
-        url.set_fragment(None);
-        let mut get = agent.get(url.as_str());
-        for (name, value) in &headers {
-            get = get.header(name.as_str(), value.as_str());
-        }
-        let response = get.call().map_err(|error| Failure {
-            transient: !matches!(error, Error::BadUri(_) | Error::Http(_) | Error::Rustls(_)),
-            message: explain(error),
-        })?;
+        let response = transport::get(request, &url, &headers)?;
         let is_redirect = matches!(response.status().as_u16(), 301..=303 | 307 | 308);
         let Some(location) = response.headers().get("location").filter(|_| is_redirect) else {
             return Ok(response);
@@ -130,15 +118,6 @@ pub(super) fn successful(response: Response<Body>) -> Result<Response<Body>, Fai
     })
 }
 
-fn explain(error: Error) -> String {
-    match error {
-        Error::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => {
-            format!("TLS failed: {}", tumen_env::tls::explain(&error))
-        }
-        other => other.to_string(),
-    }
-}
-
 fn is_gzip_encoded(response: &Response<Body>) -> bool {
     let encoding = response.headers().get("content-encoding");
     let encoding = encoding.map(|value| value.as_bytes().to_ascii_lowercase());
@@ -151,13 +130,13 @@ pub(super) fn save_body(
     name: &str,
 ) -> Result<(), Failure> {
     let is_encoded = is_gzip_encoded(&response);
-    let body = response.into_body();
-    let (total, limit) = (body.content_length(), request.limits.http_bytes);
+    let mut body = response.into_body();
+    let (total, limit) = (body.length(), request.limits.http_bytes);
     if let Some(total) = total.filter(|total| *total > limit) {
         let message = format!("it has {total} bytes, more than the limit of {limit}");
         return Err(message.into());
     }
-    save(&mut body.into_reader(), name, limit, total)?;
+    save(&mut body, name, limit, total)?;
     // A job that asks for an encoding gets it.
     if is_encoded && !own_headers(request).contains_key("accept-encoding") {
         decode(request, name)?;
@@ -188,7 +167,7 @@ fn decode(request: &Request, name: &str) -> Result<(), Failure> {
 
 pub(super) fn read_text(response: Response<Body>) -> Result<String, Failure> {
     let is_encoded = is_gzip_encoded(&response);
-    let mut body: Box<dyn Read> = Box::new(response.into_body().into_reader());
+    let mut body: Box<dyn Read> = Box::new(response.into_body());
     if is_encoded {
         body = Box::new(Decoder::new(Compression::Gzip, BufReader::new(body)));
     }
@@ -200,25 +179,6 @@ pub(super) fn read_text(response: Response<Body>) -> Result<String, Failure> {
             "could not read a list: {error}"
         ))),
     }
-}
-
-fn agent(request: &Request) -> Agent {
-    let found = rustls_native_certs::load_native_certs().certs;
-    let roots = found
-        .iter()
-        .map(|der| Certificate::from_der(der).to_owned());
-    let tls = TlsConfig::builder()
-        .provider(TlsProvider::Rustls)
-        .unversioned_rustls_crypto_provider(provider())
-        .root_certs(RootCerts::from(roots))
-        .disable_verification(request.insecure);
-    let config = Agent::config_builder()
-        .tls_config(tls.build())
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .user_agent(concat!("tumen/", env!("CARGO_PKG_VERSION")))
-        .timeout_connect(Some(CONNECT_MAX));
-    config.build().new_agent()
 }
 
 #[cfg(test)]

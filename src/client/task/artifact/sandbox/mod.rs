@@ -14,6 +14,7 @@ mod isolation;
 mod pattern;
 mod process;
 mod s3;
+mod transport;
 mod unpack;
 mod zstd;
 

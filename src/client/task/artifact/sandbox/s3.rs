@@ -1,18 +1,19 @@
 //! Downloads objects of S3, with Signature Version 4 if there are credentials.
 
 use std::fs::File;
+use std::io::{self, Read};
 use std::path::Path;
 
 use hmac::{Hmac, Mac};
+use hyper::{Response, StatusCode};
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
-use ureq::Body;
-use ureq::http::{Response, StatusCode};
 use url::{Position, Url};
 
 use super::checksum::hex;
 use super::http::{self, Headers};
 use super::process::write_failed;
+use super::transport::Body;
 use super::unpack::{Attributes, Unpacker};
 use crate::task::artifact::request::{Failure, Request};
 use tumen_model::job::artifact::{S3Keys, percent_decoded};
@@ -88,7 +89,9 @@ fn get(request: &Request, mut url: Url) -> Result<Response<Body>, Failure> {
 
 /// Adds the store's name for the error, such as `SignatureDoesNotMatch`.
 fn successful(mut response: Response<Body>) -> Result<Response<Body>, Failure> {
-    let text = (!response.status().is_success()).then(|| response.body_mut().read_to_string());
+    const ERROR_BYTES_MAX: u64 = 64 << 10;
+    let has_failed = !response.status().is_success();
+    let text = has_failed.then(|| io::read_to_string(response.body_mut().take(ERROR_BYTES_MAX)));
     let text = text.and_then(Result::ok).unwrap_or_default();
     http::successful(response).map_err(|mut failure| {
         if let Some(code) = elements(&text, "Code").find(|code| code.len() < 100) {
