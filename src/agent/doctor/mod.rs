@@ -137,9 +137,8 @@ impl Doctor {
         let findings = self.examine(agent).await.findings;
         let bad: Vec<_> = findings.iter().filter(|f| f.status.is_bad()).collect();
         for finding in &bad {
-            let fix = Some(finding.fix.join("; ")).filter(|fix| !fix.is_empty());
-            let (check, fix) = (finding.check.as_str(), fix.as_deref());
-            tracing::warn!(target: "doctor", check, fix, "{}", finding.message);
+            let (check, fix) = (finding.check.as_str(), &finding.fix);
+            tracing::warn!(target: "doctor", check, ?fix, "{}", finding.message);
         }
         tracing::info!(target: "doctor", findings = bad.len(), "examined the machine");
     }

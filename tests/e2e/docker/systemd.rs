@@ -37,6 +37,8 @@ fn a_machine_with_systemd_is_added_changed_and_removed() {
     assert!(!refused && said.contains("use -sudo"), "{said}");
     let said = add(&["-sudo"]);
     assert!(said.contains("systemd-second is ready: node "), "{said}");
+    assert!(said.contains("apt install docker.io"), "{said}");
+    assert!(!said.contains("could not"), "{said}");
     assert!(
         said.contains("is now in /etc/tumen.d/tumen.hcl.old"),
         "{said}"

@@ -1,6 +1,7 @@
 //! `node add`: installs the agent on a machine over ssh, and lets it join a secure cluster.
 
 mod elf;
+mod examine;
 mod machine;
 mod place;
 mod program;
@@ -132,8 +133,10 @@ fn add_with(ctx: &mut Ctx, args: &AddArgs, client: &Client, made: &TokenJson) ->
         }
     }
     let joined = if is_member { &facts.token } else { &made.id };
-    let ready = wait_until_ready(client, &facts.name, token.server, joined)?;
-    ctx.println(ready);
+    let ready = wait_until_ready(client, &facts.name, token.server, joined);
+    let agent = ready.as_ref().ok().map(|ready| ready.agent.as_str());
+    examine::print_findings(ctx, client, agent, (&machine, place.path()));
+    ctx.println(ready?.text);
     Ok(OK)
 }
 
@@ -252,20 +255,36 @@ fn server(client: &Client, name: &str) -> Result<bool, CommandError> {
     Ok(names.into_iter().any(is_it))
 }
 
-/// Waits until the cluster uses the agent; returns the text that says so.
+/// An agent that the cluster uses.
+struct Ready {
+    /// Its name or id.
+    agent: String,
+    /// What tells the user so.
+    text: String,
+}
+
+/// Waits until the cluster uses the agent.
 fn wait_until_ready(
     client: &Client,
     name: &str,
     is_server: bool,
     token: &str,
-) -> Result<String, CommandError> {
+) -> Result<Ready, CommandError> {
     let deadline = Instant::now() + READY_MAX;
     loop {
         if is_server && server(client, name)? {
-            return Ok(format!("{name} is ready: a server of the cluster"));
+            let text = format!("{name} is ready: a server of the cluster");
+            return Ok(Ready {
+                agent: name.to_owned(),
+                text,
+            });
         }
         if let Some(node) = node(client, token)?.filter(|node| node.status == "ready") {
-            return Ok(format!("{name} is ready: node {}", node.id));
+            let text = format!("{name} is ready: node {}", node.id);
+            return Ok(Ready {
+                agent: node.id,
+                text,
+            });
         }
         if Instant::now() > deadline {
             let text = format!("Error: the agent on {name} runs, but is not ready yet");
