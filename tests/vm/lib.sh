@@ -70,7 +70,7 @@ configure() { # NAME
 }
 
 # Submits the job on stdin.
-submit() { tumen job run -detach - >/dev/null; }
+submit() { tumen job run -detach - >/dev/null 2>submit.log || fail "$(cat submit.log)"; }
 
 # The id of the newest allocation of a job.
 alloc_of() { # JOB

@@ -74,7 +74,7 @@ tasks_log() { # WORD
   local group
   for group in "${!port_of[@]}"; do
     ask "$group" "$1" 2>/dev/null || true # not found
-    await prints "url:/$1" get "client/fs/logs/$(running "$group")?task=$group&type=stderr&plain=true"
+    await prints "/$1\$" get "client/fs/logs/$(running "$group")?task=$group&type=stderr&plain=true"
   done
 }
 
