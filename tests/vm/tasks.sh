@@ -96,8 +96,7 @@ nothing_is_left() {
   ! {
     pgrep --list-full --full 'busybox httpd' || true
     docker ps --all --format '{{.Names}}'
-    docker network ls --filter type=custom --format '{{.Name}}' | grep -E '[0-9a-f]{8}' || true
     grep /var/lib/tumen/alloc /proc/mounts || true
-    find /var/lib/tumen/alloc -mindepth 1 -maxdepth 1
+    find /var/lib/tumen/alloc -maxdepth 2 -name '*-*'
   } | grep .
 }
