@@ -14,8 +14,9 @@ const RESOLVER: Check = Check("resolver");
 /// That of systemd-resolved.
 const STUB: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 0, 53));
 const ANSWER_MAX: Duration = Duration::from_secs(3);
-/// What follows the id in a recursive query for the name servers of the root (RFC 1035, 4.1).
-const QUERY: [u8; 15] = [1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1];
+/// What follows the id in a recursive query for an address (RFC 1035, 4.1). systemd-resolved answers
+/// for the root and for special names without a server of its own.
+const QUERY: &[u8] = b"\x01\0\0\x01\0\0\0\0\0\0\x07example\x03com\0\0\x01\0\x01";
 const SERVFAIL: u8 = 2;
 const REFUSED: u8 = 5;
 
@@ -57,7 +58,7 @@ async fn findings_for(env: &Env, resolv_conf: &str) -> Vec<Finding> {
 async fn response_code(env: &Env, ip: IpAddr) -> io::Result<u8> {
     let socket = env.net.bind_udp(SocketAddr::new(ip, 0)).await?;
     let id = (env.entropy.u64() as u16).to_be_bytes();
-    let query = [&id[..], &QUERY].concat();
+    let query = [&id[..], QUERY].concat();
     socket.send_to(&query, SocketAddr::new(ip, 53)).await?;
     let mut header = [0; 12];
     while socket.recv_from(&mut header).await?.0 < header.len() || header[..2] != id {}

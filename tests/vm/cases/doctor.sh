@@ -11,7 +11,7 @@ configure case <<<$'bind_addr = "10.77.0.1"\naddresses { http = "127.0.0.1" }\na
 install_package
 
 # The findings of a check, as `status: message`, or their commands.
-examine() { tumen doctor -json "$@" >report.json || [ $? = 2 ]; }
+examine() { tumen doctor -json >report.json || [ $? = 2 ]; }
 found() { jq -r --arg check "$1" '.Findings[] | select(.Check == $check) | "\(.Status): \(.Message)"' report.json; }
 fix() { jq -r --arg check "$1" '.Findings[] | select(.Check == $check) | .Fix[]' report.json | bash -ex; }
 
