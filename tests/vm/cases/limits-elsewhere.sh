@@ -15,11 +15,14 @@ a_container_ends
 has_its_limit old
 is_killed_for_memory old
 await no_group_is_left
+systemctl stop tumen
 
-# Starts another agent beside the service, and talks to that from now on.
+# Starts an agent in place of the last one.
 agents=0
 start_agent() { # CLIENT_SETTINGS [WRAPPER…]
   local port=$((5000 + 10 * ++agents))
+  jobs -pr | xargs -r kill
+  wait
   cat >"$port.hcl" <<HCL
 ports {
   http = $port
@@ -38,13 +41,12 @@ HCL
 
 health() { api "node/$(api nodes '.[0].ID')" .Drivers.exec.HealthDescription; }
 
-# Runs a task, which must have its limit in a group that matches.
-is_limited_in() { # JOB REGEX
+# Runs a task, which must be in a group that matches, and have its limit after a command.
+is_limited_in() { # JOB REGEX [COMMAND…]
   run_sleeper "$1" exec 'cpu = 100'
   all_are running "$1"
   prints "^/sys/fs/cgroup/$2" group_of "$1"
-  a_container_ends
-  systemctl daemon-reload
+  "${@:3}"
   same 'the health of the driver' Healthy "$(health)"
   has_its_limit "$1"
   is_killed_for_memory "$1"
@@ -57,14 +59,14 @@ await no_group_is_left /sys/fs/cgroup/batch.slice/batch-low.slice
 
 say 'with a parent that is no slice'
 start_agent 'cgroup_parent = "mine/tasks"'
-is_limited_in plain mine/tasks/
+is_limited_in plain mine/tasks/ systemctl daemon-reload
 same 'what is left' supervisors "$(find /sys/fs/cgroup/mine/tasks -mindepth 1 -type d -printf %f)"
 
 say 'when systemd refuses'
 mkdir refusing
 ln -s /usr/bin/false refusing/systemd-run
 start_agent '' env "PATH=$PWD/refusing:$PATH"
-is_limited_in refused 'tumen\.slice/'
+is_limited_in refused 'tumen\.slice/' a_container_ends
 
 # Like a privileged container: a cgroup as the root of a namespace, with these controllers, and no systemd.
 cat >container <<'SH'

@@ -3,6 +3,7 @@
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../limits.sh"
 
+use_both_cores
 configure case <<'HCL'
 client { cpu_total_compute = 20000 }
 plugin "raw_exec" {
@@ -12,12 +13,12 @@ HCL
 start_service
 
 say 'start'
-run_sleeper exec exec 'cpu = 1000'
-run_sleeper docker docker 'cpu = 1000' 'cpu_hard_limit = true'
+run_sleeper exec exec 'cpu = 4000'
+run_sleeper docker docker 'cpu = 4000' 'cpu_hard_limit = true'
 run_sleeper raw raw_exec 'cpu = 100'
 all_are running exec docker raw
 same 'the weight beside a container' "$(weight_of docker)" "$(weight_of exec)"
-same 'the hard limit, a tenth of a core' '10000 100000' "$(setting docker cpu.max)"
+same 'the hard limit, two fifths of a core' '40000 100000' "$(setting docker cpu.max)"
 same 'the limit of processes' max "$(cat "$(group_of exec)/../pids.max")"
 weight=$(weight_of exec)
 
