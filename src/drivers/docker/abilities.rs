@@ -12,6 +12,8 @@ const ROOTLESS: &str = "rootless: tasks cannot look up names of the cluster";
 pub(super) struct Abilities {
     /// Its networks are then in a namespace of its own.
     pub(super) is_rootless: bool,
+    /// The user of a rootless engine, unless the agent has the same.
+    other_user: Option<u32>,
     /// The controllers of cgroups that its containers lack.
     pub(super) lacking: Vec<&'static str>,
 }
@@ -68,7 +70,16 @@ impl Abilities {
         let lacking = has
             .into_iter()
             .filter(|(name, has)| *has == Some(false) && counts(name));
+        let peer = if is_rootless {
+            engine.peer().await?
+        } else {
+            None
+        };
+        let agent = rustix::process::geteuid().as_raw();
         Ok(Self {
+            other_user: peer
+                .map(|peer| peer.uid())
+                .filter(|user| ![0, agent].contains(user)),
             is_rootless,
             lacking: lacking.map(|(name, _)| name).collect(),
         })
@@ -76,6 +87,12 @@ impl Abilities {
 
     /// `Healthy`, with what tasks do not get.
     pub(super) fn description(&self) -> String {
+        if let Some(user) = self.other_user {
+            return format!(
+                "Healthy, but rootless as user {user}, who cannot read the directories of tasks: \
+                 run the agent as that user"
+            );
+        }
         let lacking = self.lacking.join(", ");
         match (self.is_rootless, lacking.is_empty()) {
             (false, true) => "Healthy".to_string(),
@@ -120,6 +137,13 @@ impl Inner {
     }
 
     pub(super) async fn learn_abilities(&self, info: &Reported) -> Result<Abilities, EngineError> {
+        // Podman's second description is as slow as the first, and holds for the user's whole session.
+        let known = self.abilities.lock().clone();
+        let is_lasting =
+            |known: &Abilities| known.is_rootless && self.options.kind == EngineKind::Podman;
+        if let Some(known) = known.filter(is_lasting) {
+            return Ok(known);
+        }
         let found = Abilities::of(&self.engine, self.options.kind, info).await?;
         *self.abilities.lock() = Some(found.clone());
         Ok(found)

@@ -17,6 +17,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response};
 use serde::de::DeserializeOwned;
+use tokio::net::unix::UCred;
 use tokio::net::{TcpStream, UnixStream};
 
 use super::options::EngineKind;
@@ -143,12 +144,17 @@ pub(super) struct Engine {
 impl Engine {
     /// The process that listens on the engine's socket, if this one can see it.
     pub(super) async fn process(&self) -> Result<Option<i32>, EngineError> {
+        let peer = self.peer().await?;
+        Ok(peer.and_then(|peer| peer.pid()).filter(|pid| *pid > 0))
+    }
+
+    /// Who listens on the engine's socket; `None`: it has none.
+    pub(super) async fn peer(&self) -> Result<Option<UCred>, EngineError> {
         let Endpoint::Unix(path) = &self.endpoint else {
             return Ok(None);
         };
         let peer = UnixStream::connect(path).await.and_then(|s| s.peer_cred());
-        let peer = peer.map_err(|e| self.unreachable(&e))?;
-        Ok(peer.pid().filter(|pid| *pid > 0))
+        peer.map(Some).map_err(|e| self.unreachable(&e))
     }
 
     /// The Docker engine at `endpoint`: `unix://…`, `tcp://…`, or empty for the default socket. If

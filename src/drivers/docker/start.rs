@@ -10,7 +10,7 @@ use super::create::{self, CreateRequest};
 use super::engine::EngineError;
 use super::inspect::Inspect;
 use super::node_bridge::NodeBridge;
-use super::{Inner, labels, sources};
+use super::{EngineKind, Inner, labels, sources};
 use crate::{DriverState, EventSink, StartError, TaskHandle, TaskSpec};
 use tumen_env::real::host_files;
 use tumen_model::error_chain;
@@ -59,6 +59,20 @@ impl Inner {
         };
         // Refuse what this node does not allow before pulling an image.
         create.body().map_err(StartError::fatal)?;
+        let is_rootless = self
+            .abilities
+            .lock()
+            .as_ref()
+            .is_some_and(|found| found.is_rootless);
+        if is_rootless
+            && self.options.kind == EngineKind::Podman
+            && create.shared_network().is_some()
+        {
+            return Err(StartError::fatal(
+                "rootless podman cannot join the network of a group: use the task's ports, or \
+                 network_mode = \"task:NAME\"",
+            ));
+        }
         if create.needs_cluster_names() {
             create.bridge = self.bridge_for_task().await.map_err(|error| {
                 StartError::recoverable(format!(

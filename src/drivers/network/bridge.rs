@@ -26,6 +26,8 @@ use tumen_rpc::Gateway;
 
 /// The position of this machine's address in each subnet.
 pub(super) const GATEWAY: u32 = 1;
+/// The sizes of packets: IPv6 needs the smallest, and Ethernet has the largest.
+const MTU: (u64, u64) = (1280, 1500);
 /// Locked while an agent of this machine chooses a subnet.
 const LOCK_FILE: &str = "/run/tumen-bridge.lock";
 
@@ -56,6 +58,8 @@ pub(super) struct Bridge {
     members: Mutex<BTreeMap<AllocId, Member>>,
     /// Set once the interface exists. That for IPv4 is the first.
     subnets: OnceCell<Vec<IpRange>>,
+    /// That of the uplink: larger packets are lost wherever ICMP is filtered.
+    mtu: OnceCell<u64>,
     gateway: OnceCell<BridgeGateway>,
     /// Whether the kernel has taken the rules for probes.
     can_probe: AtomicBool,
@@ -78,6 +82,7 @@ impl Bridge {
             gateways,
             members: Mutex::new(members),
             subnets: OnceCell::new(),
+            mtu: OnceCell::new(),
             gateway: OnceCell::new(),
             can_probe: AtomicBool::new(false),
             rules: tokio::sync::Mutex::default(),
@@ -186,9 +191,14 @@ impl Bridge {
                 network.address_ipv6 = own.to_string();
             }
         }
+        let uplink = self.mtu.get_or_try_init(async || {
+            let found = self.programs.uplink_mtu().await?;
+            io::Result::Ok(found.unwrap_or(MTU.1).clamp(MTU.0, MTU.1))
+        });
+        let mtu = uplink.await?;
         // Hairpin mode lets a task reach its own published ports.
         let outside = format!(
-            "link add {outer} type veth peer name {inner} address {} netns {alloc}\n\
+            "link add {outer} mtu {mtu} type veth peer name {inner} mtu {mtu} address {} netns {alloc}\n\
              link set {outer} master {bridge} up\n\
              link set {outer} type bridge_slave hairpin on",
             mac(member.position)

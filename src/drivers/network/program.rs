@@ -86,6 +86,21 @@ impl Programs {
         Ok(serde_json::from_slice(&json)?)
     }
 
+    /// The size of the largest packet on the interface of the default route, if there is one.
+    pub(super) async fn uplink_mtu(&self) -> io::Result<Option<u64>> {
+        let routes = self.routes(None).await?;
+        let Some(route) = routes
+            .iter()
+            .find(|route| route.dst == "default" && !route.dev.is_empty())
+        else {
+            return Ok(None);
+        };
+        let show = ["-json", "link", "show", "dev", &route.dev];
+        let links: serde_json::Value =
+            serde_json::from_slice(&self.system("ip", &show, None, "").await?)?;
+        Ok(links[0]["mtu"].as_u64())
+    }
+
     /// The chains of all tables.
     pub(super) async fn chains(&self) -> io::Result<Vec<Chain>> {
         let json = self

@@ -78,7 +78,8 @@ pub(super) fn probe_table(bridge: &str) -> String {
 }
 
 /// Routes a probe as if it were for another machine, and rejects it once all firewalls have let it pass,
-/// with an error that none of them uses. Without this table it ends at the gateway.
+/// with an error that none of them uses. Without this table it ends at the gateway. It is no DNAT,
+/// which firewalld always lets pass.
 pub(super) fn of_probe(bridge: &str, gateway: IpAddr) -> String {
     let table = probe_table(bridge);
     let probe = format!("iifname {bridge} udp dport {FORWARDING_PORT} udp length 8");
@@ -86,12 +87,12 @@ pub(super) fn of_probe(bridge: &str, gateway: IpAddr) -> String {
         + &format!(
             "table inet {table} {{
             chain prerouting {{
-                type nat hook prerouting priority -101
-                {probe} ip daddr {gateway} dnat ip to {OUTSIDE}
+                type filter hook prerouting priority -300
+                {probe} ip daddr {gateway} ip daddr set {OUTSIDE}
             }}
             chain forward {{
                 type filter hook forward priority 1000
-                {probe} ip daddr {OUTSIDE} reject with icmp type prot-unreachable
+                {probe} ip daddr {OUTSIDE} ip daddr set {gateway} reject with icmp type prot-unreachable
             }}
         }}"
         )

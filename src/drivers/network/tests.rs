@@ -66,12 +66,12 @@ async fn behind_a_firewall(alloc: AllocId) {
     let programs = Programs {
         clock: Env::real().clock,
     };
-    let outside = "link add lan type bridge\nlink set lan up\naddress add 192.0.2.1/24 dev lan\n\
+    let outside = "link add lan mtu 1400 type bridge\nlink set lan up\naddress add 192.0.2.1/24 dev lan\n\
                    route add default via 192.0.2.2";
     programs.ip(None, outside).await.unwrap();
     let firewall = "table inet own {
         chain incoming { type filter hook input priority 0; policy drop; }
-        chain passing { type filter hook forward priority 0; policy drop; }
+        chain passing { type filter hook forward priority 0; policy drop; ct status dnat accept; }
     }";
     programs.nft(None, firewall).await.unwrap();
     let (gateways, opened) = tumen_rpc::gateways();
@@ -94,6 +94,10 @@ async fn behind_a_firewall(alloc: AllocId) {
 
     let dns = bridge.connect(alloc, &member, &mut network).await.unwrap();
     assert!(!dns.servers.contains(&gateway), "{dns:?}");
+    let link = Command::new("ip")
+        .args(["-n", &alloc.to_string(), "link"])
+        .output();
+    assert!(String::from_utf8_lossy(&link.unwrap().stdout).contains("mtu 1400"));
     let blocked = bridge.blocked().unwrap();
     assert!(blocked.names && blocked.forwarding, "{blocked}");
 

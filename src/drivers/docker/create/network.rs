@@ -32,7 +32,7 @@ pub(in crate::docker) fn port_map<'a>(
 
 impl CreateRequest<'_> {
     /// The network of the group, unless the task chooses another one.
-    fn shared_network(&self) -> Option<&SharedNetwork> {
+    pub(in crate::docker) fn shared_network(&self) -> Option<&SharedNetwork> {
         let network = self.spec.shared_network.as_ref();
         network.filter(|_| self.config.network_mode.is_empty())
     }
