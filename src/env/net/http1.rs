@@ -39,13 +39,11 @@ where
 {
     let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
     let exchange = async { Ok(read(sender.send_request(request).await?).await) };
-    let (mut exchange, connection) = (pin!(exchange), pin!(connection));
+    let mut exchange = pin!(exchange);
     tokio::select! {
         biased;
         done = &mut exchange => done,
-        ended = connection => {
-            ended?;
-            exchange.await
-        }
+        // A response counts even if the server is gone before the connection is shut down.
+        ended = connection => exchange.await.map_err(|error| ended.err().unwrap_or(error)),
     }
 }
