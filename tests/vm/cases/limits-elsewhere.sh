@@ -92,7 +92,7 @@ say 'without the memory controller'
 start_agent '' "${in_container[@]}" +cpu
 lack='without a limit of memory: the cgroup controller memory is not available'
 same 'the health of the driver' "Healthy, but $lack" "$(health)"
-run_sleeper unlimited exec 'cpu = 1024'
+run_sleeper unlimited exec 'cpu = 100'
 all_are running unlimited
 prints "The task runs $lack" api job/unlimited/allocations '.[].TaskStates[].Events[].DisplayMessage'
-same 'the weight' 100 "$(weight_of unlimited)"
+same 'the weight' 17 "$(weight_of unlimited)"
