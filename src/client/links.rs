@@ -39,8 +39,8 @@ async fn follow(
 ) -> Result<RootedPath, FsError> {
     let mut found = loop {
         match path.resolved(fs).await {
-            Err(FsError::NotFound(_)) if let Some(name) = path.path.file_name() => {
-                rest.push(name.to_owned());
+            Err(missing @ FsError::NotFound(_)) => {
+                rest.push(path.path.file_name().ok_or(missing)?.to_owned());
                 path.path.pop();
             }
             found => break found?,

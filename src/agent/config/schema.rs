@@ -122,9 +122,9 @@ pub fn pattern(key: &str) -> Option<(&'static str, KeySupport)> {
         ("plugin.docker.*", _) if seems_to_forbid(key) => {
             Some(("", KeySupport::Refused("its settings belong into `config`")))
         }
-        ("plugin.*", _) if let Some(rest) = of_built_in(key) => {
-            (!rest.starts_with("config.")).then_some(("", OUTSIDE_CONFIG))
-        }
+        ("plugin.*", _) if of_built_in(key).is_some() => of_built_in(key)
+            .filter(|rest| !rest.starts_with("config."))
+            .map(|_| ("", OUTSIDE_CONFIG)),
         ("server.*", _) if !known(&key["server.".len()..], SERVER_REST) => None,
         (pattern, support) if *support == NO_SUCH_OPTION && seems_to_forbid(key) => {
             Some((pattern, UNKNOWN_GUARD))

@@ -157,9 +157,8 @@ impl Sources<'_> {
 
     fn open(&self, asked: &RootedPath, create: bool) -> Result<Opened, FsError> {
         match self.dirs.open(asked) {
-            Err(FsError::NotFound(_))
-                if let Some(name) = asked.path.file_name().filter(|_| create) =>
-            {
+            Err(missing @ FsError::NotFound(_)) if create => {
+                let name = asked.path.file_name().ok_or(missing)?;
                 let above = self.open(&asked.above(), true)?.resolved()?;
                 Opened::find_or_create(&self.dirs.check(asked, above.join(name))?, 0o755)
             }

@@ -41,9 +41,11 @@ pub(super) async fn agent(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> 
         "doctor" => inspection::doctor(ctx).await,
         "schedulers" => workers::list(ctx),
         "schedulers/config" => workers::config(ctx),
-        _ if let Some(action) = tail.strip_prefix("keyring/") => keyring(ctx, action).await,
-        _ if let Some(name) = tail.strip_prefix("pprof/") => inspection::profile(ctx, name).await,
-        _ => Err(HttpError::no_such_path()),
+        _ => match tail.split_once('/') {
+            Some(("keyring", action)) => keyring(ctx, action).await,
+            Some(("pprof", name)) => inspection::profile(ctx, name).await,
+            _ => Err(HttpError::no_such_path()),
+        },
     }
 }
 

@@ -19,8 +19,10 @@ pub(super) async fn keyring(ctx: &Ctx, tail: &str) -> Result<Response, HttpError
     match tail {
         "keys" => list(ctx).await,
         "rotate" => rotate(ctx).await,
-        _ if let Some(id) = tail.strip_prefix("key/") => remove(ctx, id).await,
-        _ => Err(HttpError::no_such_path()),
+        _ => match tail.strip_prefix("key/") {
+            Some(id) => remove(ctx, id).await,
+            None => Err(HttpError::no_such_path()),
+        },
     }
 }
 

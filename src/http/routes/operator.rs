@@ -92,24 +92,14 @@ pub(super) async fn system(ctx: &Ctx, tail: &str) -> Result<Response, HttpError>
 /// `/v1/operator/…`
 pub(super) async fn operator(ctx: &Ctx, tail: &str) -> Result<Response, HttpError> {
     match tail {
-        _ if let Some(tail) = tail.strip_prefix("raft/") => raft::raft(ctx, tail).await,
-        _ if let Some(tail) = tail.strip_prefix("autopilot/") => {
-            autopilot::autopilot(ctx, tail).await
-        }
         "scheduler/configuration" => scheduler(ctx).await,
         "join-tokens" => join_token::list(ctx).await,
         "join-token" => join_token::create(ctx).await,
-        _ if let Some(id) = tail.strip_prefix("join-token/") => join_token::revoke(ctx, id).await,
         "tls" => secure::members(ctx).await,
         "tls/require" => secure::require(ctx).await,
         "tls/authorities" => authority::list(ctx).await,
         "tls/rotate" => authority::rotate(ctx).await,
         "secure" => secure::prepare(ctx).await,
-        _ if let Some(tail) = tail.strip_prefix("server/")
-            && let Some(name) = tail.strip_suffix("/remove") =>
-        {
-            removal::remove_server(ctx, &decode(name, false)).await
-        }
         "license" if ctx.method == Method::GET => {
             let mut response = respond::empty(None);
             *response.status_mut() = StatusCode::NO_CONTENT;
@@ -117,9 +107,18 @@ pub(super) async fn operator(ctx: &Ctx, tail: &str) -> Result<Response, HttpErro
         }
         "license" | "utilization" => Err(super::enterprise()),
         "snapshot" => super::snapshot::snapshot(ctx).await,
-        _ if let Some(tail) = tail.strip_prefix("keyring/") => keyring::keyring(ctx, tail).await,
         "upgrade-check/vault-workload-identity" => check_vault_identities(ctx).await,
-        _ => Err(HttpError::no_such_path()),
+        _ => match tail.split_once('/') {
+            Some(("raft", tail)) => raft::raft(ctx, tail).await,
+            Some(("autopilot", tail)) => autopilot::autopilot(ctx, tail).await,
+            Some(("join-token", id)) => join_token::revoke(ctx, id).await,
+            Some(("keyring", tail)) => keyring::keyring(ctx, tail).await,
+            Some(("server", tail)) => match tail.strip_suffix("/remove") {
+                Some(name) => removal::remove_server(ctx, &decode(name, false)).await,
+                None => Err(HttpError::no_such_path()),
+            },
+            _ => Err(HttpError::no_such_path()),
+        },
     }
 }
 

@@ -65,23 +65,25 @@ fn state(ctx: ExplainContext<'_>, eval: &Evaluation) -> (Verdict, String) {
     let mut failed = eval.failed_groups.values();
     let quota = failed.find_map(|metric| metric.quota.as_ref());
     match eval.status {
-        EvalStatus::Blocked if let Some(quota) = quota => (
-            Verdict::Waiting,
-            format!(
-                "is blocked: the quota \"{}\" has no room for {}. It is retried automatically when \
-                 allocations end or the quota is raised",
-                quota.name,
-                count(unplaced.max(1), "instance")
+        EvalStatus::Blocked => match quota {
+            Some(quota) => (
+                Verdict::Waiting,
+                format!(
+                    "is blocked: the quota \"{}\" has no room for {}. It is retried automatically \
+                     when allocations end or the quota is raised",
+                    quota.name,
+                    count(unplaced.max(1), "instance")
+                ),
             ),
-        ),
-        EvalStatus::Blocked => (
-            Verdict::Waiting,
-            format!(
-                "is blocked: no node has capacity for {}. It is retried automatically when a node \
-                 joins, changes or frees capacity",
-                count(unplaced.max(1), "instance")
+            None => (
+                Verdict::Waiting,
+                format!(
+                    "is blocked: no node has capacity for {}. It is retried automatically when a \
+                     node joins, changes or frees capacity",
+                    count(unplaced.max(1), "instance")
+                ),
             ),
-        ),
+        },
         EvalStatus::Pending if eval.wait_until > ctx.now => (
             Verdict::Waiting,
             format!("will be processed in {}", span(eval.wait_until, ctx.now)),

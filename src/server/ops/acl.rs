@@ -212,13 +212,15 @@ pub(super) async fn write(call: &CallCtx<'_>, op: AclWrite) -> Result<CallRespon
         }),
         AclWrite::CreateOneTimeToken => one_time_token(ctx, &view, call.caller),
         AclWrite::ExchangeOneTimeToken(secret) => exchange(ctx, &view, secret),
-        AclWrite::SetEnabled(false) if let Some(server) = configured_server(ctx).await => {
-            return bad_request(format!(
-                "{server} has `acl.enabled` in its configuration: remove it from all servers, and \
-                 restart them first"
-            ));
+        AclWrite::SetEnabled(enabled) => {
+            if !enabled && let Some(server) = configured_server(ctx).await {
+                return bad_request(format!(
+                    "{server} has `acl.enabled` in its configuration: remove it from all servers, \
+                     and restart them first"
+                ));
+            }
+            Ok(AclChange::SetEnabled(enabled))
         }
-        AclWrite::SetEnabled(enabled) => Ok(AclChange::SetEnabled(enabled)),
         AclWrite::SignIn(op) => return sign_in::write(call, op).await,
     };
     commit(call, change?).await

@@ -63,13 +63,15 @@ impl CreateRequest<'_> {
 
     pub(super) fn network_mode(&self) -> String {
         match self.config.network_mode.as_str() {
-            "" if let Some(network) = self.shared_network() => match self.options.kind {
-                EngineKind::Docker => format!("container:{}", network.container),
-                EngineKind::Podman => format!("ns:{}", network.namespace.display()),
+            "" => match (self.shared_network(), &self.bridge) {
+                (Some(network), _) => match self.options.kind {
+                    EngineKind::Docker => format!("container:{}", network.container),
+                    EngineKind::Podman => format!("ns:{}", network.namespace.display()),
+                },
+                (None, _) if self.spec.no_network => "none".to_string(),
+                (None, Some(bridge)) => bridge.name.clone(),
+                (None, None) => "default".to_string(),
             },
-            "" if self.spec.no_network => "none".to_string(),
-            "" if let Some(bridge) = &self.bridge => bridge.name.clone(),
-            "" => "default".to_string(),
             mode => match (mode.strip_prefix("task:"), self.options.kind) {
                 // The network of another task of the allocation.
                 (Some(task), EngineKind::Podman) => {
