@@ -164,19 +164,25 @@ impl ServiceRoutes {
         let backend: &Backend = match router.kind {
             Kind::Http => {
                 let route = Route::new(router, scope, entries)?;
-                &self.http.push_mut(route.into()).backend
+                &append(&mut self.http, route.into()).backend
             }
             Kind::Tcp => {
                 let route = TcpRoute::new(router, scope)?;
-                &self.tcp.push_mut(route.into()).backend
+                &append(&mut self.tcp, route.into()).backend
             }
             Kind::Udp => {
                 let route = UdpRoute::new(router, scope.file)?;
-                &self.udp.push_mut(route.into()).backend
+                &append(&mut self.udp, route.into()).backend
             }
         };
         Ok(&backend.notes)
     }
+}
+
+/// Adds a route to a list, and returns it.
+fn append<T>(routes: &mut Vec<T>, route: T) -> &T {
+    routes.push(route);
+    &routes[routes.len() - 1]
 }
 
 /// The routers of all variants, each once. What has no effect is added to `reasons`.
