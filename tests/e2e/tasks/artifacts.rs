@@ -17,7 +17,9 @@ type Response = (String, Vec<u8>);
 
 /// Serves HTTP until the test ends; returns the URL. `respond` gets a target, and the lines of the
 /// request in lower case.
-fn serve_with(respond: impl Fn(&str, &str) -> Option<Response> + Send + 'static) -> String {
+pub(super) fn serve_with(
+    respond: impl Fn(&str, &str) -> Option<Response> + Send + 'static,
+) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
@@ -41,7 +43,7 @@ fn serve_with(respond: impl Fn(&str, &str) -> Option<Response> + Send + 'static)
 }
 
 /// Serves files. A request for `/private` needs the header `X-Token`.
-fn serve(files: BTreeMap<&'static str, Vec<u8>>) -> String {
+pub(super) fn serve(files: BTreeMap<&'static str, Vec<u8>>) -> String {
     serve_with(move |target, request| {
         let is_allowed = target != "/private" || request.contains("x-token: secret");
         let body = files.get(&target[1..]).filter(|_| is_allowed)?;
@@ -49,7 +51,7 @@ fn serve(files: BTreeMap<&'static str, Vec<u8>>) -> String {
     })
 }
 
-fn shell(dir: &Path, script: &str) {
+pub(super) fn shell(dir: &Path, script: &str) {
     let ran = Command::new("sh")
         .args(["-ec", script])
         .current_dir(dir)
@@ -60,7 +62,7 @@ fn shell(dir: &Path, script: &str) {
 }
 
 /// A batch job that runs a script with these artifacts.
-fn job(name: &str, script: &str, artifacts: &str) -> String {
+pub(super) fn job(name: &str, script: &str, artifacts: &str) -> String {
     format!(
         "job \"{name}\" {{\n  type = \"batch\"\n  group \"g\" {{\n    restart {{\n      attempts = 0\n    }}\n    \
          reschedule {{\n      attempts = 0\n    }}\n    task \"t\" {{\n      driver = \"raw_exec\"\n      \
@@ -69,7 +71,7 @@ fn job(name: &str, script: &str, artifacts: &str) -> String {
     )
 }
 
-fn events(alloc: &Value) -> Vec<(String, String)> {
+pub(super) fn events(alloc: &Value) -> Vec<(String, String)> {
     let text = |event: &Value, key: &str| event[key].as_str().unwrap_or_default().to_string();
     let events = alloc["TaskStates"]["t"]["Events"]
         .as_array()

@@ -5,6 +5,7 @@ mod catalog;
 mod cores;
 mod files;
 mod launches;
+mod outgoing;
 mod peers;
 mod secrets;
 mod sticky_disk;
