@@ -3,7 +3,10 @@
 use super::Txn;
 use crate::command::{ChangeResult, Garbage};
 use crate::key::Key;
-use tumen_model::AllocId;
+use tumen_model::{AllocId, JobKey, Level};
+
+/// Before this level, keys that were touched after the deletion of their object kept their index.
+const DROPS_ORPHANS: Level = Level::CLUSTER_ACL;
 
 impl Txn<'_> {
     /// Deletes objects. Their keys lose their own index; the index of their table is used instead.
@@ -41,12 +44,7 @@ impl Txn<'_> {
         }
         let touched = std::mem::take(&mut self.jobs);
         for job in touched.iter().chain(&garbage.jobs) {
-            let t = &self.t;
-            let left = t.jobs.get(job).is_some()
-                || t.allocs.job_has_any(job)
-                || t.evals.job_has_any(job)
-                || t.deployments.job_has_any(job);
-            if !left {
+            if self.is_gone(job) {
                 deleted.extend([
                     Key::Job(job.clone()),
                     Key::JobAllocs(job.clone()),
@@ -60,6 +58,44 @@ impl Txn<'_> {
         self.changed.extend(deleted.iter().cloned());
         self.deleted.extend(deleted);
         ChangeResult::Done { evals: Vec::new() }
+    }
+
+    /// Whether a key belongs to an object that was deleted earlier. Children and allocations still touch
+    /// the keys of their parent, evaluation and deployment, and nothing would delete these again.
+    pub(super) fn is_orphan(&self, key: &Key) -> bool {
+        if self.t.level < DROPS_ORPHANS {
+            return false;
+        }
+        match key {
+            Key::Job(job)
+            | Key::JobAllocs(job)
+            | Key::JobEvals(job)
+            | Key::JobDeployments(job)
+            | Key::JobServices(job) => self.is_gone(job),
+            Key::Alloc(id) | Key::AllocServices(id) => self.t.allocs.get(*id).is_none(),
+            Key::Eval(id) | Key::EvalAllocs(id) => self.t.evals.get(*id).is_none(),
+            Key::Deployment(id) | Key::DeploymentAllocs(id) => {
+                self.t.deployments.get(*id).is_none()
+            }
+            Key::Node(id) | Key::NodeAllocs(id) | Key::ClientAllocs(id) => {
+                self.t.nodes.get(*id).is_none()
+            }
+            // These have no object of their own.
+            Key::Table(_)
+            | Key::Service(..)
+            | Key::ServiceName(_)
+            | Key::Variable(..)
+            | Key::VariableDir(..) => false,
+        }
+    }
+
+    /// Whether nothing is left of a job.
+    fn is_gone(&self, job: &JobKey) -> bool {
+        let t = &self.t;
+        t.jobs.get(job).is_none()
+            && !t.allocs.job_has_any(job)
+            && !t.evals.job_has_any(job)
+            && !t.deployments.job_has_any(job)
     }
 
     fn collect_allocs(&mut self, ids: &[AllocId], deleted: &mut Vec<Key>) {

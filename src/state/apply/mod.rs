@@ -173,7 +173,9 @@ impl Txn<'_> {
             self.update_job_status(&key);
         }
         for key in &self.changed {
-            if self.is_unused(key) || self.deleted.contains(key) {
+            if self.is_orphan(key) {
+                self.t.changed_at.remove_object_of(key);
+            } else if self.is_unused(key) || self.deleted.contains(key) {
                 self.t.changed_at.remove(key);
             } else {
                 self.t.changed_at.set(key, self.index);

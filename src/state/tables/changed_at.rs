@@ -107,6 +107,18 @@ impl ChangedAt {
         self.set(key, 0);
     }
 
+    /// Removes a key, and the other keys of its object.
+    pub fn remove_object_of(&mut self, key: &Key) {
+        match Place::from(key) {
+            Place::Job(id, _) => self.jobs.remove(id).map(drop),
+            Place::Node(id, _) => self.nodes.remove(&id).map(drop),
+            Place::Alloc(id, _) => self.allocs.remove(&id).map(drop),
+            Place::Eval(id, _) => self.evals.remove(&id).map(drop),
+            Place::Deployment(id, _) => self.deployments.remove(&id).map(drop),
+            Place::Other => self.others.remove(key).map(drop),
+        };
+    }
+
     /// The indexes of all jobs that have any.
     pub fn jobs(&self) -> &OrdMap<JobKey, JobIndexes> {
         &self.jobs
