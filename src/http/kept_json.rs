@@ -27,6 +27,9 @@ const KEPT_MAX: usize = 32 << 20;
 /// The maximum number of lists, which may be small.
 const LISTS_MAX: usize = 2_000;
 
+/// After so many new lists, those whose rows are all gone are dropped.
+const SWEEP_AFTER: usize = 32;
+
 /// A row of a list. It never changes, only its place is taken by another one.
 pub(crate) trait Row {
     type Shared: Any + Send + Sync;
@@ -67,6 +70,8 @@ struct Generations {
     older: BTreeMap<String, Arc<Kept>>,
     /// The size of the newest, in bytes.
     size: usize,
+    /// How many lists were added since the last sweep.
+    added: usize,
 }
 
 /// The JSON of a list or of one object.
@@ -156,10 +161,24 @@ impl Generations {
             self.older = std::mem::take(&mut self.newest);
             self.size = 0;
         }
-        self.size += size;
-        if let Some(replaced) = self.newest.insert(key, list) {
-            self.size -= replaced.size();
+        if self.added == SWEEP_AFTER {
+            self.sweep();
         }
+        self.size += size;
+        match self.newest.insert(key, list) {
+            Some(replaced) => self.size -= replaced.size(),
+            None => self.added += 1,
+        }
+    }
+
+    /// Drops the lists of which nothing can be used again, such as those of purged jobs. They would
+    /// fill all the space in the end.
+    fn sweep(&mut self) {
+        for lists in [&mut self.newest, &mut self.older] {
+            lists.retain(|_, list| list.rows.iter().any(|row| row.identity.strong_count() > 0));
+        }
+        self.size = self.newest.values().map(|list| list.size()).sum();
+        self.added = 0;
     }
 }
 
@@ -335,6 +354,19 @@ mod tests {
             std::io::Read::read_to_string(&mut decoder, &mut unpacked).unwrap();
             assert_eq!(unpacked, n.to_string());
         }
+    }
+
+    #[test]
+    fn the_json_of_deleted_rows_does_not_pile_up() {
+        let kept = KeptJson::default();
+        let lasting = [Arc::new(1)];
+        list(&kept, &lasting);
+        for n in 0..500 {
+            let write = |row: &Arc<u32>, out: &mut Vec<u8>| serde_json::to_writer(out, &**row);
+            kept.object(n.to_string(), &Arc::new(n), &write).unwrap();
+        }
+        assert!(kept.0.lock().newest.len() <= SWEEP_AFTER + 1);
+        assert_eq!(list(&kept, &lasting), ("[1]".to_owned(), 0));
     }
 
     #[test]
