@@ -19,9 +19,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Different from the default ports, which another agent may use on all addresses.
+/// The rpc and serf ports are the next two.
 const HTTP: u16 = 24_646;
-const RPC: u16 = 24_647;
-const SERF: u16 = 24_648;
 
 pub(crate) struct Agent {
     binary: PathBuf,
@@ -41,8 +40,19 @@ impl Agent {
 
     /// Starts an agent with its own address and directory, without waiting for it.
     pub(crate) fn launch(binary: &Path, flags: &[&str], config: &str) -> Result<Self> {
+        Self::launch_at((own_host(), HTTP).into(), binary, flags, config)
+    }
+
+    /// The same with a given address of the HTTP API.
+    pub(crate) fn launch_at(
+        http: SocketAddr,
+        binary: &Path,
+        flags: &[&str],
+        config: &str,
+    ) -> Result<Self> {
         let dir = tempfile::tempdir()?;
-        let host = own_host();
+        let (host, port) = (http.ip(), http.port());
+        let (rpc, serf) = (port + 1, port + 2);
         let data = match flags {
             [] => format!("data_dir = {:?}\n", dir.path().join("data")),
             _ => String::new(),
@@ -50,12 +60,11 @@ impl Agent {
         fs::write(
             dir.path().join("agent.hcl"),
             format!(
-                "name = \"{host}\"\nbind_addr = \"{host}\"\n{data}ports {{\n  http = {HTTP}\n  \
-                 rpc  = {RPC}\n  serf = {SERF}\n}}\n{config}"
+                "name = \"{host}\"\nbind_addr = \"{host}\"\n{data}ports {{\n  http = {port}\n  \
+                 rpc  = {rpc}\n  serf = {serf}\n}}\n{config}"
             ),
         )?;
         let child = spawn(binary, flags, dir.path())?;
-        let http = SocketAddr::from((host, HTTP));
         Ok(Self {
             binary: binary.to_owned(),
             child,
@@ -75,11 +84,20 @@ impl Agent {
     }
 
     pub(crate) fn rpc(&self) -> SocketAddr {
-        SocketAddr::new(self.http.ip(), RPC)
+        SocketAddr::new(self.http.ip(), self.http.port() + 1)
     }
 
     pub(crate) fn serf(&self) -> SocketAddr {
-        SocketAddr::new(self.http.ip(), SERF)
+        SocketAddr::new(self.http.ip(), self.http.port() + 2)
+    }
+
+    pub(crate) fn data_dir(&self) -> PathBuf {
+        self.dir.path().join("data")
+    }
+
+    /// The directory of the process in `/proc`.
+    pub(crate) fn proc_dir(&self) -> PathBuf {
+        format!("/proc/{}", self.child.id()).into()
     }
 
     /// Waits until `condition` returns true. `what` describes it in errors.
@@ -104,7 +122,7 @@ impl Agent {
         nodes.is_ok_and(|nodes| nodes.body[0]["Status"] == "ready")
     }
 
-    fn output(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         fs::read_to_string(self.dir.path().join("output")).unwrap_or_else(|e| e.to_string())
     }
 

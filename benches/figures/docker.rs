@@ -58,7 +58,7 @@ impl Docker {
     }
 }
 
-fn docker(args: &[&str]) -> Result<String> {
+pub(crate) fn docker(args: &[&str]) -> Result<String> {
     let output = Command::new("docker")
         .args(args)
         .output()

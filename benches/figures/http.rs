@@ -66,7 +66,12 @@ pub(crate) fn delete(to: SocketAddr, path: &str) -> Result<Response> {
 }
 
 /// Head and body of a successful response.
-fn send(to: SocketAddr, method: &str, path: &str, body: &str) -> Result<(String, String)> {
+pub(crate) fn send(
+    to: SocketAddr,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> Result<(String, String)> {
     let mut stream = TcpStream::connect_timeout(&to, LIMIT)?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(LIMIT))?;
@@ -83,7 +88,7 @@ fn send(to: SocketAddr, method: &str, path: &str, body: &str) -> Result<(String,
         .split_once("\r\n\r\n")
         .ok_or_else(|| format!("{method} {path}: the response has no end of headers"))?;
     let status = head.split(' ').nth(1).unwrap_or_default();
-    if status != "200" {
+    if !["200", "204"].contains(&status) {
         return Err(format!("{method} {path}: {status}: {body}").into());
     }
     Ok((head.to_owned(), body.to_owned()))

@@ -7,9 +7,9 @@
 //! ```text
 //! cargo bench --bench figures --
 //!     [-only agent|tasks|burst|restarts|workshop|crowd|deaths|polls|rush|reads|writes|flood|fleet|
-//!            packing|sizes|ingress|mesh]
+//!            packing|sizes|ingress|mesh|soak]
 //!     [-seconds N] [-rounds N] [-agents N] [-clients N] [-tasks N] [-jobs N] [-large-jobs N]
-//!     [-instances N] [-nodes N] [-image NAME] [-binary PATH]
+//!     [-instances N] [-nodes N] [-minutes N] [-image NAME] [-binary PATH]
 //! ```
 
 #![allow(
@@ -37,6 +37,7 @@ mod rush;
 mod scale;
 mod simulated;
 mod sizes;
+mod soak;
 mod tasks;
 mod writes;
 
@@ -73,6 +74,8 @@ pub(crate) struct Options {
     large_jobs: usize,
     instances: usize,
     nodes: usize,
+    /// Length of the part `soak`.
+    minutes: u64,
     image: String,
     binary: PathBuf,
 }
@@ -90,6 +93,7 @@ impl Options {
             large_jobs: 1_000,
             instances: 1_000,
             nodes: 5_000,
+            minutes: 20,
             image: "local/busybox:1".into(),
             binary: env!("CARGO_BIN_EXE_tumen").into(),
         };
@@ -107,6 +111,7 @@ impl Options {
                 "large-jobs" => options.large_jobs = value()?.parse::<usize>()?.max(1),
                 "instances" => options.instances = value()?.parse::<usize>()?.max(1),
                 "nodes" => options.nodes = value()?.parse::<usize>()?.max(1),
+                "minutes" => options.minutes = value()?.parse::<u64>()?.max(1),
                 "image" => options.image = value()?,
                 "binary" => options.binary = value()?.into(),
                 _ => return Err(format!("unknown argument `{arg}`").into()),
@@ -133,7 +138,10 @@ fn main() -> ExitCode {
 /// Name of a part, and the function that measures it.
 type Part = (&'static str, fn(&Options, &mut Report) -> Result<()>);
 
-const PARTS: [Part; 17] = [
+/// The part that takes so long that it runs only if it is named.
+const SOAK: &str = "soak";
+
+const PARTS: [Part; 18] = [
     ("agent", measure_agent),
     ("tasks", measure_tasks),
     ("burst", burst::measure),
@@ -151,10 +159,16 @@ const PARTS: [Part; 17] = [
     ("sizes", sizes::measure),
     ("ingress", ingress::measure),
     ("mesh", mesh::measure),
+    (SOAK, soak::measure),
 ];
 
 fn measure(options: &Options, report: &mut Report) -> Result<()> {
-    let wanted = |name: &str| options.only.as_deref().is_none_or(|only| only == name);
+    let wanted = |name: &str| {
+        options
+            .only
+            .as_deref()
+            .map_or(name != SOAK, |only| only == name)
+    };
     if !PARTS.iter().any(|(name, _)| wanted(name)) {
         let names = PARTS.map(|(name, _)| name).join(", ");
         return Err(format!("unknown part; the parts are {names}").into());
