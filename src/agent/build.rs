@@ -461,6 +461,7 @@ impl Builder {
                 self.addrs,
             ),
             client: client.cloned(),
+            consensus: server.map(|s| s.consensus.clone()),
             tls: self.tls.clone(),
             turn: tokio::sync::Mutex::default(),
         };

@@ -58,7 +58,7 @@ fn fixes(config: &Config, file: &Path, has_ended: bool) -> Vec<String> {
     let role = config.server.as_ref().map_or("client", |_| "server");
     let replace = |command: &str| {
         vec![
-            format!("{command}  # or renew it where it came from"),
+            format!("{command}  # with the old files moved away; or renew it at its source"),
             "systemctl reload tumen  # after you have replaced the files".to_owned(),
         ]
     };

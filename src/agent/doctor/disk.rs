@@ -73,7 +73,10 @@ fn judge(data_dir: &Path, facts: &Facts, is_server: bool, is_dev: bool) -> Vec<F
     let Facts { usage, kind, sync } = facts;
     let (dir, free) = (data_dir.display(), usage.bytes_available);
     let mountpoint = shell_word(&usage.mountpoint);
-    let room = format!("{:.1} GiB free", free as f64 / f64::from(1 << 30));
+    let room = match free >> 20 {
+        mebibytes @ ..1024 => format!("{mebibytes} MiB free"),
+        mebibytes => format!("{:.1} GiB free", mebibytes as f64 / 1024.0),
+    };
     let moved = |finding: Finding| {
         let stop = "systemctl stop tumen  # then move the directory, and set data_dir";
         finding.fix(stop).fix(RESTART)

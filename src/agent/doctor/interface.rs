@@ -1,13 +1,14 @@
 //! The network interface that has an address.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
 use if_addrs::IfAddr;
+use rustix::net::sockopt::{ip_mtu, ipv6_mtu};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Interface {
     pub name: String,
-    pub mtu: u16,
+    pub mtu: Option<u16>,
     /// The first address of its subnet, and the length of the prefix.
     pub subnet: (IpAddr, u8),
 }
@@ -20,15 +21,9 @@ impl Interface {
             one.ip() == ip || (ip.is_ipv4() && ip.is_loopback() && one.is_loopback())
         };
         let found = all.into_iter().find(has_it)?;
-        let mtu = std::fs::read_to_string(format!("/sys/class/net/{}/mtu", found.name)).ok()?;
         Some(Self {
             name: found.name,
-            mtu: mtu
-                .trim()
-                .parse::<u32>()
-                .ok()?
-                .try_into()
-                .unwrap_or(u16::MAX),
+            mtu: mtu_towards(neighbour(ip)),
             subnet: match found.addr {
                 IfAddr::V4(addr) => ((addr.ip & addr.netmask).into(), addr.prefixlen),
                 IfAddr::V6(addr) => ((addr.ip & addr.netmask).into(), addr.prefixlen),
@@ -53,13 +48,39 @@ impl Interface {
     }
 }
 
+/// The MTU of the route to an address; `None` without one. Nothing is sent. `/sys` would not do: it may be
+/// that of another network namespace.
+pub(super) fn mtu_towards(ip: IpAddr) -> Option<u16> {
+    let any: IpAddr = match ip {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.set_broadcast(true).ok()?;
+    socket.connect((ip, 9)).ok()?;
+    let mtu = if ip.is_ipv4() {
+        ip_mtu(&socket)
+    } else {
+        ipv6_mtu(&socket)
+    };
+    Some(mtu.ok()?.try_into().unwrap_or(u16::MAX))
+}
+
+/// An address whose route leaves through the interface that has `ip`.
+fn neighbour(ip: IpAddr) -> IpAddr {
+    match ip {
+        IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() ^ 1).into(),
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() ^ 1).into(),
+    }
+}
+
 #[cfg(test)]
 impl Interface {
     /// `eth0` in 10.0.0.0/24.
     pub(super) fn example(mtu: u16) -> Self {
         Self {
             name: "eth0".to_owned(),
-            mtu,
+            mtu: Some(mtu),
             subnet: ([10, 0, 0, 0].into(), 24),
         }
     }

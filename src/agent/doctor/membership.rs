@@ -1,17 +1,12 @@
-//! Whether the agent is part of a cluster, and if not, whether it reaches the members to join.
+//! Whether the agent is part of a cluster that has a quorum.
 
-use std::io::ErrorKind;
+use std::net::SocketAddr;
 
-use futures_util::future::join_all;
-
-use super::peers::{PROBE_MAX, Peer};
-use super::ports::PORTS;
-use super::{Check, list};
-use crate::config::Config;
-use crate::join;
+use super::peers::Peer;
+use super::{Check, Doctor, addresses, list};
 use tumen_dto::doctor::Finding;
-use tumen_env::Env;
 use tumen_rpc::AgentApi;
+use tumen_rpc::reach::{AgentPorts, Probe};
 
 const AGENT: Check = Check("agent");
 
@@ -23,12 +18,26 @@ pub(super) fn unhealthy(agent: &dyn AgentApi) -> Option<String> {
 }
 
 pub(super) async fn findings(
-    env: &Env,
-    config: &Config,
+    doctor: &Doctor,
     agent: &dyn AgentApi,
     peers: &[Peer],
 ) -> Vec<Finding> {
-    let Some(complaint) = unhealthy(agent) else {
+    let (env, config) = (&doctor.env, &*doctor.config);
+    let voters: Vec<_> = match &doctor.consensus {
+        Some(consensus) => {
+            let voters = consensus.members().into_iter().filter(|m| m.voter);
+            voters.filter_map(|voter| voter.rpc.parse().ok()).collect()
+        }
+        // A client does not know which servers vote.
+        None => Vec::from_iter(peers.iter().filter(|p| p.is_server).map(|p| p.ports.rpc)),
+    };
+    let complaint = unhealthy(agent);
+    // Servers that were replaced stay failed members for days; they do not count for a client.
+    let counts = doctor.consensus.is_some() || complaint.is_some();
+    if let Some(lost) = lost_quorum(&voters, doctor.prober.own, peers).filter(|_| counts) {
+        return vec![lost];
+    }
+    let Some(complaint) = complaint else {
         let roles = [
             config.server.as_ref().map(|_| "a server with a leader"),
             config.client.as_ref().map(|_| "a registered client"),
@@ -48,46 +57,46 @@ pub(super) async fn findings(
             Some(_) => "tumen server join ADDRESS  # of another server",
             None => "tumen node config -update-servers ADDRESS  # of a server",
         });
-        let mut tried = join_addresses(env, config).await;
+        let mut tried = addresses::to_join(env, config).await;
         tried.retain(|finding| finding.status.is_bad());
         return [vec![finding], tried].concat();
     }
     vec![finding]
 }
 
-/// Whether the addresses that the configuration names accept connections.
-pub(super) async fn join_addresses(env: &Env, config: &Config) -> Vec<Finding> {
-    let given: Vec<_> = config.join.once.iter().chain(&config.join.retry).collect();
-    if given.is_empty() {
-        return vec![PORTS.skipped("the configuration names no member to join")];
+/// The agent may still believe in a leader, and hears nothing to the contrary.
+fn lost_quorum(voters: &[SocketAddr], own: AgentPorts, peers: &[Peer]) -> Option<Finding> {
+    let answers = |voter: &&SocketAddr| {
+        let is_it = |peer: &Peer| peer.ports.rpc == **voter && peer.there.rpc == Probe::Open;
+        **voter == own.rpc || peers.iter().any(is_it)
+    };
+    let (reached, all) = (voters.iter().filter(answers).count(), voters.len());
+    if all == 0 || reached > all / 2 {
+        return None;
     }
-    join_all(given.into_iter().map(|addr| join_address(env, addr))).await
+    let text = format!(
+        "only {reached} of {all} servers can be reached from here, which is no quorum: without \
+         one, nothing can be changed or scheduled"
+    );
+    let recover = "tumen operator raft recover -help  # only if the others will never return";
+    Some(AGENT.problem(text).fix(recover))
 }
 
-async fn join_address(env: &Env, given: &str) -> Finding {
-    let addrs = match join::resolve(env, given).await {
-        Ok(addrs) => addrs,
-        Err(error) => return PORTS.problem(tumen_model::error_chain(&error)),
-    };
-    let tries = addrs.iter().map(|addr| env.net.connect(*addr, PROBE_MAX));
-    let errors: Vec<_> = join_all(tries)
-        .await
-        .into_iter()
-        .filter_map(Result::err)
-        .collect();
-    if errors.len() < addrs.len() {
-        return PORTS.ok(format!("{given}, a member to join, accepts connections"));
+#[cfg(test)]
+mod tests {
+    use super::super::peers::tests::{peer, ports};
+    use super::*;
+
+    #[test]
+    fn half_of_the_voters_are_no_quorum() {
+        let mut peers = [peer(2), peer(3), peer(4)];
+        peers[1].there.rpc = Probe::Refused;
+        peers[2].there.rpc = Probe::Blocked;
+        let is_lost = |voters: &[u8]| {
+            let voters: Vec<_> = voters.iter().map(|number| ports(*number).rpc).collect();
+            lost_quorum(&voters, ports(1), &peers).is_some()
+        };
+        assert!(!is_lost(&[]) && !is_lost(&[1]) && !is_lost(&[1, 2, 3]));
+        assert!(is_lost(&[1, 3, 4]) && is_lost(&[1, 2, 3, 4]));
     }
-    let cause = if errors
-        .iter()
-        .any(|e| e.kind() == ErrorKind::ConnectionRefused)
-    {
-        "no agent listens there"
-    } else {
-        "its machine is down, or a firewall drops the packets"
-    };
-    let text = format!("could not connect to {}, to join: {cause}", list(&addrs));
-    PORTS
-        .problem(text)
-        .fix(super::ports::on(given, "tumen doctor"))
 }

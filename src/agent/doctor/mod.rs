@@ -3,6 +3,7 @@
 //! Each file has one subject. It gathers facts, and a pure function turns them into findings. Nothing
 //! is changed, and only this machine and members of the cluster are asked.
 
+mod addresses;
 mod certificates;
 mod cgroups;
 mod clock;
@@ -30,6 +31,7 @@ pub(super) use self::peers::Prober;
 use super::config::Config;
 use super::tls::AgentTls;
 use tumen_client::Client;
+use tumen_consensus::Consensus;
 use tumen_dto::doctor::{Finding, Report, Status};
 use tumen_env::{Env, timeout};
 use tumen_rpc::AgentApi;
@@ -88,6 +90,7 @@ pub(super) struct Doctor {
     pub data_dir: PathBuf,
     pub prober: Prober,
     pub client: Option<Client>,
+    pub consensus: Option<Consensus>,
     pub tls: AgentTls,
     /// One examination at a time: each syncs the disk, and probes other agents.
     pub turn: tokio::sync::Mutex<()>,
@@ -104,7 +107,7 @@ impl Doctor {
         );
         let own = self.prober.own;
         let findings = [
-            membership::findings(env, config, agent, &peers).await,
+            membership::findings(self, agent, &peers).await,
             machine.engine,
             machine.cgroups,
             firewall::findings(
@@ -115,7 +118,7 @@ impl Doctor {
             machine.resolver,
             clock::findings(machine.is_clock_synchronized, &peers),
             machine.disk,
-            ports::findings(own, machine.interface.as_ref(), &peers),
+            ports::findings(own, machine.interface.as_ref(), &machine.rules, &peers),
             mtu::findings(machine.interface.as_ref(), machine.bridge_mtu, &peers),
             certificates::findings(env, config, self.tls.expiry()),
             versions::findings(&agent.members()),
@@ -157,7 +160,8 @@ pub(super) async fn examine_machine(env: &Env, config: &Config) -> Report {
         machine.resolver,
         clock::findings(machine.is_clock_synchronized, &[]),
         machine.disk,
-        membership::join_addresses(env, config).await,
+        addresses::to_bind(env, config).await,
+        addresses::to_join(env, config).await,
         mtu::findings(machine.interface.as_ref(), machine.bridge_mtu, &[]),
         certificates::of_files(env, config),
     ];

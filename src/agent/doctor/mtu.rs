@@ -32,8 +32,16 @@ pub(super) fn findings(
             findings.push(MTU.problem(text).fix(on(&peer.name, &set_mtu(back, size))));
         }
     }
-    if let Some((interface, bridge)) = interface.zip(bridge).filter(|(i, b)| *b > i.mtu) {
-        let (name, mtu) = (&interface.name, interface.mtu);
+    if let Some((
+        Interface {
+            name,
+            mtu: Some(mtu),
+            ..
+        },
+        bridge,
+    )) = interface.zip(bridge)
+        && bridge > *mtu
+    {
         let text = format!(
             "Docker's networks have an MTU of {bridge}, but {name} has {mtu}: connections of \
              containers may hang"

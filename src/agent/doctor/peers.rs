@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::firewall;
-use super::interface::Interface;
+use super::interface::{Interface, mtu_towards};
 use crate::config::Addrs;
 use tumen_env::{Env, timeout};
 use tumen_gossip::{Gossip, PushPullError};
@@ -21,7 +21,7 @@ const CLIENTS_MAX: usize = 8;
 pub(super) const PROBE_MAX: Duration = Duration::from_secs(4);
 /// The format level from which agents answer echoes, tell their time, and probe others.
 const LEVEL: u16 = 6;
-/// Jumbo frames, and what is taken for an unknown interface.
+/// Jumbo frames, and what is taken for an unknown route.
 const MTU_MAX: u16 = 9000;
 const MTU_USUAL: u16 = 1500;
 
@@ -129,7 +129,7 @@ impl Prober {
 
     async fn reach(&self, to: AgentPorts, answers_echoes: bool) -> Reach {
         let interface = Interface::with(self.own.serf.ip());
-        let sent = interface.as_ref().map_or(MTU_USUAL, |i| i.mtu.min(MTU_MAX));
+        let sent = mtu_towards(to.serf.ip()).map_or(MTU_USUAL, |mtu| mtu.min(MTU_MAX));
         let udp = async {
             let echo = answers_echoes.then(|| self.gossip.largest_packet(to.serf, sent))?;
             let arrived = echo.await.ok().flatten();

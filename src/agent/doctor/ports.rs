@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::firewall::{self, Port};
+use super::firewall::{self, Port, Rules};
 use super::interface::Interface;
 use super::peers::Peer;
 use super::{Check, list, or};
@@ -12,17 +12,23 @@ use tumen_model::text::shell_word;
 use tumen_rpc::reach::{AgentPorts, Firewall, Probe, Reach};
 
 pub(super) const PORTS: Check = Check("ports");
+pub(super) const ADVERTISE: &str =
+    "editor /etc/tumen.d/tumen.hcl  # correct advertise, and restart the agent";
 
 pub(super) fn findings(
     own: AgentPorts,
     interface: Option<&Interface>,
+    rules: &Rules,
     peers: &[Peer],
 ) -> Vec<Finding> {
     if peers.is_empty() {
         return vec![PORTS.skipped("this agent knows no other")];
     }
-    let mut findings = inbound(own, interface, peers);
-    findings.extend(peers.iter().filter_map(|peer| outbound(own, peer)));
+    let mut findings = inbound(own, interface, rules, peers);
+    match cut_off(peers) {
+        Some(finding) => findings.push(finding),
+        None => findings.extend(peers.iter().filter_map(|peer| outbound(own, peer))),
+    }
     let (both, one): (Vec<_>, Vec<_>) = peers.iter().partition(|peer| peer.back.is_some());
     let said = [(both, "to and from"), (one, "in one direction, to")];
     let said = said.iter().filter(|(peers, _)| !peers.is_empty());
@@ -64,10 +70,31 @@ fn consequence(ports: AgentPorts, closed: &[Port]) -> (Status, &'static str) {
     }
 }
 
+/// If several agents that run have the same ports closed, and no other has them open, the cause may be here.
+fn cut_off(peers: &[Peer]) -> Option<Finding> {
+    let [first, _, ..] = peers else { return None };
+    let ports = closed(first.ports, &first.there);
+    let is_same = |peer: &Peer| !peer.has_failed && closed(peer.ports, &peer.there) == ports;
+    let are_stopped = first.there.rpc == Probe::Refused && first.there.serf == Probe::Refused;
+    if ports.is_empty() || are_stopped || !peers.iter().all(is_same) {
+        return None;
+    }
+    let (status, result) = consequence(first.ports, &ports);
+    let text = format!(
+        "this agent reaches {} of no other agent, so {result}: its own firewall keeps it in, or \
+         theirs keep it out",
+        list(&ports)
+    );
+    let finding = PORTS.finding(status, text);
+    let own = "nft list ruleset | grep -A 20 'hook output'";
+    Some(finding.fix(own).fix(on(&first.name, "tumen doctor")))
+}
+
 fn outbound(own: AgentPorts, peer: &Peer) -> Option<Finding> {
     let (name, ip) = (&peer.name, peer.ports.rpc.ip());
     if let Some(reason) = failure(&peer.there) {
-        return Some(PORTS.problem(format!("this agent cannot talk to {name}: {reason}")));
+        let finding = PORTS.problem(format!("this agent cannot talk to {name}: {reason}"));
+        return Some(finding.fix(on(name, "tumen doctor")));
     }
     let closed = closed(peer.ports, &peer.there);
     let is_gone = peer.there.rpc != Probe::Open && peer.there.serf != Probe::Open;
@@ -91,13 +118,16 @@ fn outbound(own: AgentPorts, peer: &Peer) -> Option<Finding> {
     }
     let (status, result) = consequence(peer.ports, &closed);
     let text = format!(
-        "this agent does not reach {} of {name} ({ip}), so {result}: look at the firewall there, \
-         and at those in between",
+        "this agent does not reach {} of {name} ({ip}), so {result}: a firewall is in the way, \
+         or that address is not its own",
         list(&closed)
     );
     let back = peer.back.as_ref().and_then(|back| back.as_ref().ok());
-    let manager = back.map_or(Firewall::Unknown, |back| back.firewall);
-    let commands = firewall::allow(manager, Some(&own.rpc.ip().to_string()), &closed);
+    // The doctor there knows its firewall, and whether the address is its own.
+    let commands = match back.map_or(Firewall::Unknown, |back| back.firewall) {
+        Firewall::Unknown => vec!["tumen doctor".to_owned()],
+        known => firewall::allow(&Rules::of(known), Some(&own.rpc.ip().to_string()), &closed),
+    };
     let commands = commands.iter().map(|command| on(name, command));
     Some(PORTS.finding(status, text).fixes(commands))
 }
@@ -116,7 +146,12 @@ pub(super) fn on(name: &str, command: &str) -> String {
 }
 
 /// One finding for all agents that miss the same ports of this one.
-fn inbound(own: AgentPorts, interface: Option<&Interface>, peers: &[Peer]) -> Vec<Finding> {
+fn inbound(
+    own: AgentPorts,
+    interface: Option<&Interface>,
+    rules: &Rules,
+    peers: &[Peer],
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut missing = BTreeMap::<Vec<Port>, Vec<&Peer>>::new();
     for peer in peers {
@@ -131,31 +166,36 @@ fn inbound(own: AgentPorts, interface: Option<&Interface>, peers: &[Peer]) -> Ve
                 reason.to_owned()
             }
         };
-        findings.push(PORTS.problem(format!(
-            "{} cannot talk to this agent: {reason}; is `advertise` right?",
-            peer.name
-        )));
+        let text = format!("{} cannot talk to this agent: {reason}", peer.name);
+        findings.push(PORTS.problem(text).fix(ADVERTISE));
     }
-    missing.remove(&Vec::new());
+    let others_do = missing.remove(&Vec::new()).is_some();
     for (closed, peers) in missing {
         let (status, result) = consequence(own, &closed);
         let (names, ip) = (list(peers.iter().map(|peer| &peer.name)), own.rpc.ip());
-        let suspects = match interface {
-            Some(_) => "the firewall here, and at those in between",
-            None => "`advertise`, since no interface has that address, and at the firewalls",
+        let cause = match interface {
+            None => "no interface has that address",
+            Some(_) if others_do => "others can, so look at both ends",
+            Some(_) => "look at the firewall here, and at those in between",
         };
         let text = format!(
-            "{names} cannot reach {} of this agent ({ip}), so {result}: look at {suspects}",
+            "{names} cannot reach {} of this agent ({ip}), so {result}: {cause}",
             list(&closed)
         );
-        let manager = peers[0].there.firewall;
-        let sources = sources(interface, peers.iter().map(|peer| peer.ports.rpc.ip()));
-        let allow = |source: &String| firewall::allow(manager, Some(source), &closed);
-        findings.push(
-            PORTS
-                .finding(status, text)
-                .fixes(sources.iter().flat_map(allow)),
-        );
+        let mut finding = PORTS.finding(status, text);
+        if interface.is_none() {
+            finding = finding.fix(ADVERTISE);
+        }
+        // Behind NAT the address is right, and at least one port shows that.
+        if interface.is_some() || closed.len() < 3 {
+            for source in sources(interface, peers.iter().map(|peer| peer.ports.rpc.ip())) {
+                finding = finding.fixes(firewall::allow(rules, Some(&source), &closed));
+            }
+        }
+        if others_do {
+            finding = finding.fix(on(&peers[0].name, "tumen doctor"));
+        }
+        findings.push(finding);
     }
     findings
 }
@@ -185,7 +225,12 @@ mod tests {
     });
 
     fn found(peers: &[Peer]) -> Finding {
-        let mut all = findings(ports(9), Some(&Interface::example(1500)), peers);
+        let mut all = findings(
+            ports(9),
+            Some(&Interface::example(1500)),
+            &Rules::of(Firewall::Ufw),
+            peers,
+        );
         assert_eq!(all.len(), 1, "{all:?}");
         all.remove(0)
     }
@@ -220,6 +265,33 @@ mod tests {
             "ufw allow from 192.0.2.7 to any port 4647 proto tcp",
         ];
         assert_eq!(finding.fix, expected);
+    }
+
+    #[test]
+    fn an_agent_that_reaches_nobody_is_suspected_itself() {
+        let mut peers = [peer(1), peer(2)];
+        for peer in &mut peers {
+            (peer.there.rpc, peer.back) = (Probe::Refused, None);
+        }
+        assert!(found(&peers).message.contains("its own firewall"));
+    }
+
+    #[test]
+    fn an_address_that_no_interface_has_is_no_matter_of_firewalls() {
+        let (rpc, serf, udp) = (Probe::Blocked, Probe::Blocked, NO_UDP);
+        let back = Some(Ok(Reach {
+            rpc,
+            serf,
+            udp,
+            ..open()
+        }));
+        let found = findings(
+            ports(9),
+            None,
+            &Rules::of(Firewall::Ufw),
+            &[Peer { back, ..peer(1) }],
+        );
+        assert_eq!(found[0].fix, [ADVERTISE]);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::why::wrapped;
 use crate::api_config::GeneralFlags;
 use crate::context::Ctx;
-use crate::error::{CommandError, CommandResult, ErrorContext, OK};
+use crate::error::{CommandError, CommandResult, OK};
 use crate::http_client::{ApiError, Client};
 use crate::json::FormatFlags;
 use crate::style::paint;
@@ -41,7 +41,10 @@ pub fn doctor(ctx: &mut Ctx, args: &DoctorArgs) -> CommandResult {
         _ if !args.config.is_empty() => examine_machine(&client, &args.config)?,
         Some(node) => ask(&client, Some(&agent_named(&client, node))).map_err(not_asked)?,
         None => match ask(&client, None) {
-            Err(error) if error.unreachable() && client.config.is_local() => {
+            // An agent that is still joining accepts connections, and does not respond.
+            Err(ApiError::Unreachable { .. } | ApiError::Timeout { .. })
+                if client.config.is_local() =>
+            {
                 without_agent(&client)?
             }
             asked => asked.map_err(not_asked)?,
@@ -72,9 +75,26 @@ fn agent_named(client: &Client, given: &str) -> String {
 }
 
 fn not_asked(error: ApiError) -> CommandError {
-    let failed = Err::<(), _>(error).context("Error examining the agent");
-    let there = format!("On its machine, `tumen doctor -config {PACKAGED}` needs no agent.");
-    failed.expect_err("it is one").hint(there)
+    let there =
+        format!("On its machine, `tumen doctor -config {PACKAGED}` needs no agent and no token.");
+    let hints = match error.text() {
+        _ if error.denied() => vec![
+            "It needs a token with the right `agent` `read`, in NOMAD_TOKEN or -token.".to_owned(),
+            there,
+        ],
+        Some(text) if text.starts_with("Unknown node") => {
+            vec!["`tumen node status` and `tumen server members` list the agents.".to_owned()]
+        }
+        Some("No path to node") => vec![
+            "`tumen doctor` without its name examines the way from here to it.".to_owned(),
+            there,
+        ],
+        _ => [error.hints(), vec![there]].concat(),
+    };
+    CommandError {
+        hints,
+        ..CommandError::new(format!("Error examining the agent: {error}"))
+    }
 }
 
 fn examine_machine(client: &Client, config: &[PathBuf]) -> Result<Report, CommandError> {

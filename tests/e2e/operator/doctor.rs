@@ -64,7 +64,7 @@ fn a_wrong_clock_and_a_slow_disk_are_found_from_another_agent() {
 #[test]
 fn closed_ports_and_lost_large_packets_are_found_in_their_direction() {
     require!(Namespaces, Nftables);
-    let script = "ip link set lo up; echo pid $$; exec sleep 600";
+    let script = "ip link set lo up mtu 1500; echo pid $$; exec sleep 600";
     let mut network = Process::piped(Command::new("unshare").args(["-n", "sh", "-c", script]));
     let target = format!("--target={}", &network.line_with("pid")[4..]);
     let inside = ["nsenter", "--net", &target, TUMEN];
@@ -101,6 +101,18 @@ fn closed_ports_and_lost_large_packets_are_found_in_their_direction() {
         client.log().contains(&closed).then_some(())
     });
 
+    let report: Value = serde_json::from_slice(&doctor()).unwrap();
+    let mut findings = report["Findings"].as_array().unwrap().iter();
+    let fix = &findings.find(|f| f["Check"] == "ports").unwrap()["Fix"][0];
+    let mut shell = Command::new(inside[0]);
+    shell
+        .args(&inside[1..3])
+        .args(["sh", "-c", fix.as_str().unwrap()]);
+    assert!(shell.status().unwrap().success());
+    let report = doctor();
+    assert_eq!(found(&report, "ports"), ["ok: open to and from s1"]);
+    assert_eq!(found(&report, "mtu"), ["ok: packets of 1500 bytes arrive"]);
+
     filter(&format!("udp dport {} drop", server.serf.port()));
     let start = format!(
         "warning: this agent does not reach {}/udp of s1",
@@ -121,11 +133,13 @@ fn a_machine_is_examined_before_its_agent_runs() {
     let (server, idle) = (Agent::dev(""), Agent::new(Role::Unset));
     let config = format!(
         "data_dir = {:?}\nbind_addr = \"127.0.0.1\"\n\
-         client {{\n enabled = true\n servers = [\"{}\", \"{}\"]\n}}\n\
+         client {{\n enabled = true\n servers = [\"{}\", \"{}\", \"{}\"]\n}}\nports {{\n http = {}\n}}\n\
          plugin \"docker\" {{\n config {{\n  endpoint = \"tcp://{}\"\n }}\n}}\n",
         idle.path("new/data"),
         server.rpc,
         idle.rpc,
+        server.http,
+        server.http.port(),
         idle.http,
     );
     std::fs::write(idle.path("client.hcl"), config).unwrap();
@@ -133,7 +147,16 @@ fn a_machine_is_examined_before_its_agent_runs() {
     let ran = idle.run(&["doctor", "-json", &flag]);
     assert_eq!(ran.status.code(), Some(2), "{ran:?}");
     let ports = found(&ran.stdout, "ports");
-    assert!(ports[0].starts_with("ok: ") && ports[1].contains("no agent listens there"));
+    let expected = [
+        "another program listens on",
+        "accepts connections",
+        "no agent listens there",
+        "is a port for HTTP",
+    ];
+    assert_eq!(ports.len(), expected.len(), "{ports:?}");
+    for (found, expected) in ports.iter().zip(expected) {
+        assert!(found.contains(expected), "{found}");
+    }
     assert!(found(&ran.stdout, "engine")[0].starts_with("problem: "));
     assert!(!idle.path("new").exists());
 

@@ -137,7 +137,7 @@ pub(super) fn findings(rules: &Rules, needs: &[Need], node: Option<&Node>) -> Ve
                 list(&closed),
                 need.users
             );
-            let commands = allow(rules.manager, need.source.as_deref(), &closed);
+            let commands = allow(rules, need.source.as_deref(), &closed);
             findings.push(FIREWALL.warning(text).fixes(commands));
         }
     }
@@ -145,8 +145,25 @@ pub(super) fn findings(rules: &Rules, needs: &[Need], node: Option<&Node>) -> Ve
 }
 
 /// The commands that let `source`, or everybody, reach these ports.
-pub(super) fn allow(manager: Firewall, source: Option<&str>, ports: &[Port]) -> Vec<String> {
+pub(super) fn allow(rules: &Rules, source: Option<&str>, ports: &[Port]) -> Vec<String> {
+    let manager = rules.manager;
     let is_ipv6 = source.is_some_and(|source| source.contains(':'));
+    let family = if is_ipv6 { "ip6" } else { "ip" };
+    let mut chains = rules.chains.iter().collect::<Vec<_>>();
+    chains.retain(|chain| chain.starts_with("inet ") || chain.starts_with(&format!("{family} ")));
+    if !chains.is_empty() {
+        let from = source
+            .map(|s| format!(" {family} saddr {s}"))
+            .unwrap_or_default();
+        let rule = |chain, port: &Port| {
+            let (protocol, numbers) = (port.protocol, port.numbers('-'));
+            format!("nft insert rule {chain}{from} {protocol} dport {numbers} accept")
+        };
+        let each = chains
+            .iter()
+            .flat_map(|c| ports.iter().map(move |p| (c, p)));
+        return each.map(|(chain, port)| rule(chain, port)).collect();
+    }
     let command = |port: &Port| {
         let (protocol, numbers) = (port.protocol, port.numbers(':'));
         match (manager, source) {

@@ -6,6 +6,7 @@ use std::path::Path;
 use super::super::output_of;
 use super::Port;
 use tumen_env::Env;
+use tumen_model::text::shell_word;
 use tumen_rpc::reach::Firewall;
 
 const ALL: (u16, u16) = (0, u16::MAX);
@@ -15,6 +16,8 @@ pub(in crate::doctor) struct Rules {
     pub(super) manager: Firewall,
     /// `None`: they cannot be read.
     pub(super) open: Option<Vec<Port>>,
+    /// Without a manager: the chains of nftables that filter input, as `FAMILY TABLE CHAIN`.
+    pub(super) chains: Vec<String>,
 }
 
 /// The firewall that is active.
@@ -45,8 +48,45 @@ impl Rules {
                 zones.as_deref().map(of_firewalld)
             }
         };
-        Self { manager, open }
+        let mut chains = Vec::new();
+        if manager == Firewall::Unknown {
+            let listed = output_of(env, "nft", &["list", "chains"]).await;
+            chains = input_chains(&listed.unwrap_or_default());
+        }
+        Self {
+            manager,
+            open,
+            chains,
+        }
     }
+
+    /// Those of another machine, of which only the manager is known.
+    pub(in crate::doctor) fn of(manager: Firewall) -> Self {
+        Self {
+            manager,
+            open: None,
+            chains: Vec::new(),
+        }
+    }
+}
+
+/// From the output of `nft list chains`, without those of iptables, which nft must not change.
+fn input_chains(listed: &str) -> Vec<String> {
+    let (mut table, mut chain, mut found) = (String::new(), "", Vec::new());
+    for line in listed.lines() {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["table", family, name, ..] => table = format!("{family} {}", shell_word(name)),
+            ["chain", name, ..] => chain = name,
+            ["type", "filter", "hook", "input", ..] => {
+                let is_of_iptables = chain == "INPUT" && !table.starts_with("inet ");
+                if !is_of_iptables && table.starts_with('i') {
+                    found.push(format!("{table} {}", shell_word(chain)));
+                }
+            }
+            _ => {}
+        }
+    }
+    found
 }
 
 /// Whether a file in the syntax of the shell sets a variable to a value.
