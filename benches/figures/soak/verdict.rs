@@ -107,7 +107,8 @@ impl History {
                 limit("kB of memory, by the second half", last.memory_kb, late);
             }
             limit("kB of disk", last.disk_kb, first.disk_kb + DISK_GROWTH_KB);
-            let threads = first.pool_threads + POOL_THREADS_GROWTH;
+            // Periodic work takes idle threads in turn, so those of a burst stay. A leak goes on growing.
+            let threads = first.pool_threads.max(middle.pool_threads) + POOL_THREADS_GROWTH;
             limit("threads of the pool", last.pool_threads, threads);
             let files = first.store_files + STORE_FILES_GROWTH;
             limit("open files of stores", last.store_files, files);

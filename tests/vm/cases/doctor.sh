@@ -30,7 +30,7 @@ same 'the firewall' 'ok: ufw is active' "$(found firewall)"
 say 'the agent logs its findings'
 start_service
 await prints 'no time server.*timedatectl set-ntp true' journalctl -u tumen -o cat
-ip netns exec other tumen agent -client -node=other -bind=10.77.0.2 -data-dir=/root/case/other -servers=10.77.0.1 >other.log &
+ip netns exec other tumen agent -client -node=other -bind=10.77.0.2 -data-dir=/root/case/other -servers=10.77.0.1 &>other.log &
 are_open() { examine && prints '^ok: open to and from other$' found ports; }
 await are_open
 
