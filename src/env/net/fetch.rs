@@ -126,7 +126,7 @@ impl Fetch<'_> {
     }
 
     async fn send_once(&self, env: &Env, url: &Url) -> Result<Response<Bytes>, String> {
-        let (conn, route) = self.connect(env, url).await?;
+        let (conn, route) = Box::pin(self.connect(env, url)).await?;
         let host = &url[Position::BeforeHost..Position::AfterPort];
         let mut request = Request::builder()
             .method(&self.method)

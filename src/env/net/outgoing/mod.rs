@@ -180,7 +180,8 @@ impl<'a> Dialer<'a> {
         };
         let proxied = async {
             let proxy = proxy.map_err(InvalidProxy::clone)?;
-            let opened = self.through(proxy, target, deadline).await;
+            // With TLS it is large, and would be part of the future of every request.
+            let opened = Box::pin(self.through(proxy, target, deadline)).await;
             opened.map_err(|fault| proxy.failed(fault))
         };
         match self.direct_first {
@@ -243,7 +244,7 @@ impl<'a> Dialer<'a> {
         let conn = conn.map_err(ProxyFault::Unreachable)?;
         let opening = async {
             let conn = if proxy.has_tls {
-                secure(conn, &proxy.host).await?
+                Box::pin(secure(conn, &proxy.host)).await?
             } else {
                 conn
             };
