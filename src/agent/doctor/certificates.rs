@@ -69,6 +69,7 @@ fn fixes(config: &Config, file: &Path, has_ended: bool) -> Vec<String> {
         )],
         (true, false) => vec!["tumen server members  # the agent renews it there".to_owned()],
         (false, true) => replace("tumen tls ca create"),
-        (false, false) => replace(&format!("tumen tls cert create -{role}")),
+        (false, false) if config.server.is_some() => replace("tumen tls cert create -server"),
+        (false, false) => replace("tumen tls cert create -client"),
     }
 }

@@ -69,7 +69,7 @@ fn every_command_in_a_message_exists_with_its_flags() {
                 continue;
             }
             // What follows a placeholder may be anything.
-            let command = command.split(['\\', '{', '&']).next().unwrap();
+            let command = command.split(['\\', '{', '&', '#']).next().unwrap();
             count += 1;
             let found = mistake(&mut root, command);
             wrong.extend(found.map(|why| format!("{}: {line}: {why}", path.display())));

@@ -36,9 +36,9 @@ pub(super) fn print_findings(
         .filter(|f| f.status.is_bad())
         .collect();
     if bad.is_empty() {
-        ctx.println("tumen doctor finds nothing wrong on the machine");
+        ctx.println("`tumen doctor` finds nothing wrong on the machine");
     } else {
-        ctx.println("tumen doctor finds on the machine:");
+        ctx.println("`tumen doctor` finds on the machine:");
         ctx.out.print(&doctor::render(bad));
     }
 }
