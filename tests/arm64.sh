@@ -21,10 +21,15 @@ if [ "$$" != 1 ]; then
 fi
 mount -t binfmt_misc none /proc/sys/fs/binfmt_misc || fail 'a private binfmt_misc needs Linux 6.7'
 cat /usr/lib/binfmt.d/qemu-aarch64.conf >/proc/sys/fs/binfmt_misc/register
-export QEMU_LD_PREFIX=${QEMU_LD_PREFIX:-/usr/aarch64-linux-gnu}
 ip link set lo up
 # This also hides the machine's container engines.
 mount -t tmpfs none /run
+# Supervisors start without variables, so the libraries must be at the emulator's default prefix.
+prefix=$(qemu-aarch64-static -h | sed -n 's/^QEMU_LD_PREFIX *= //p')
+above=$(dirname "$(dirname "$prefix")")
+mkdir -p "/run/layer/$(dirname "${prefix#"$above"}")"
+ln -s /usr/aarch64-linux-gnu "/run/layer${prefix#"$above"}"
+mount -t overlay overlay -o "lowerdir=/run/layer:$above" "$above"
 unset DOCKER_HOST "${!NOMAD_@}"
 work=$(mktemp -d -p /run)
 export TUMEN_PANIC_LOG=$work/panics

@@ -35,6 +35,13 @@ impl Process {
         Some(Self { pid, start_time })
     }
 
+    /// The start time of this process, which has `pid`, as others see it. Under qemu-user a process finds
+    /// a made-up one in its own `stat`, but the real one in that of its first thread.
+    pub(super) fn own_start_time(pid: i32) -> Option<u64> {
+        let stat = host_files::read_to_string(format!("/proc/{pid}/task/{pid}/stat")).ok()?;
+        stat.rsplit_once(") ")?.1.split(' ').nth(19)?.parse().ok()
+    }
+
     /// Whether it still runs; a zombie does not.
     pub fn is_alive(self) -> bool {
         Stat::of(self.pid).is_some_and(|s| s.start_time == self.start_time && !s.is_zombie())

@@ -313,7 +313,7 @@ fn report_launch(dir: &Path, child: Process) -> io::Result<()> {
     let supervisor = i32::try_from(std::process::id()).map_err(io::Error::other)?;
     let result = LaunchResult::Running(SupervisedTask {
         supervisor,
-        supervisor_start_time: Process::of(supervisor).map_or(0, |p| p.start_time),
+        supervisor_start_time: Process::own_start_time(supervisor).unwrap_or(0),
         pid: child.pid,
         start_time: child.start_time,
     });
